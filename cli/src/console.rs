@@ -18,7 +18,8 @@ use serde_json::{Value, json};
 use crate::fail::{self, Fail};
 use crate::stdio;
 use crate::terminal::{
-    OutputWriter, can_show_bar, print_message, print_passing, print_prose, remove_bar, start_bar,
+    OutputWriter, can_show_bar, has_just_printed, print_message, print_passing, print_prose,
+    remove_bar, start_bar,
 };
 use crate::wrapping::wrap;
 
@@ -95,18 +96,19 @@ impl Console {
     /// Prints an error, and returns the exit status of the command.
     ///
     /// An error without a message prints nothing: the reader of standard output has closed the
-    /// pipe.
+    /// pipe. Neither does one that repeats the last message, as the failure of the only host does.
     pub fn report_error(self, error: &Fail) -> ExitCode {
         // A run that ends early has not removed its bar.
         remove_bar();
         let (message, hint) = error.parts();
-        if message.is_empty() {
+        let text = format!("essaim: {error}");
+        if message.is_empty() || has_just_printed(&text) {
             // Nothing to print.
         } else if self.json {
             let event = json!({ "event": "error", "message": message, "hint": hint });
             print_message(&event.to_string());
         } else {
-            print_prose(&format!("essaim: {error}"));
+            print_prose(&text);
         }
         ExitCode::from(error.status().unwrap_or(fail::status(error.kind())))
     }

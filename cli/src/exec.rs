@@ -22,6 +22,11 @@ pub const OWN_FAILURE: u8 = 125;
 /// Time after which the user is told that a step waits for its standard input.
 const SILENCE: Duration = Duration::from_secs(5);
 
+/// Returns a runtime whose tasks all run on the calling thread.
+pub fn this_thread() -> Result<tokio::runtime::Runtime, Fail> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Fail::no_thread)
+}
+
 /// Runs a step, unless its paths were `checked` in vain, and returns its exit status. Until its outputs are saved, a
 /// signal ends this process, and the node then ends the step. A long one outlives SIGHUP and SIGKILL.
 pub fn step(
@@ -32,10 +37,8 @@ pub fn step(
     checked: Result<(), Fail>,
 ) -> ExitCode {
     // Hundreds of these processes run at once, so they start no threads.
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Fail::no_thread);
     match checked
-        .and(runtime)
+        .and(this_thread())
         .and_then(|runtime| runtime.block_on(run(console, options, global, args)))
     {
         Ok(status) => status.into(),

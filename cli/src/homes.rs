@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use essaim_jobs::NodeId;
+use essaim_node::JobQuery;
 use essaim_service::control;
 use essaim_store::{Home, HomeError};
 use futures::future::join_all;
@@ -64,7 +65,7 @@ pub async fn reach<H, T>(
 pub async fn settle(dir: &Path) -> bool {
     let settled = async {
         while Home::check_free(dir).is_err() {
-            match timeout(ANSWER, control::snapshot(dir)).await {
+            match timeout(ANSWER, control::snapshot(dir, JobQuery::default())).await {
                 Ok(Ok(Some(_))) => break,
                 Ok(Err(error)) if control::refusal(&error).is_some() => return false,
                 Ok(_) => sleep(POLL).await,
@@ -99,7 +100,7 @@ pub async fn nodes(homes: &[PathBuf]) -> HashSet<NodeId> {
     let node = async |home: &PathBuf| {
         let ask = async {
             settle(home).await;
-            control::snapshot(home).await.ok()?
+            control::snapshot(home, JobQuery::default()).await.ok()?
         };
         NodeId::parse(&timeout(ANSWER, ask).await.ok()??.peer)
     };

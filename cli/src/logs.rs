@@ -4,8 +4,11 @@ use std::collections::HashMap;
 use std::path::Path;
 use std::time::Duration;
 
-use essaim_jobs::NodeId;
-use essaim_node::{ChunkRun, Excerpt, LogReader, RunState, logs_at, onlooker};
+use essaim_jobs::{JobId, NodeId};
+use essaim_node::{
+    ChunkRun, Detail, Excerpt, JobQuery, JobScope, JobSnapshot, LogReader, RunState, logs_at,
+    onlooker,
+};
 use essaim_run::{Lines, stream_name};
 use essaim_service::control;
 use serde_json::json;
@@ -17,7 +20,7 @@ use crate::console::{Console, print};
 use crate::detached::JobHosts;
 use crate::explain::{check_chunk, nothing_known};
 use crate::fail::Fail;
-use crate::jobs::catalog::{Catalog, JobRecord};
+use crate::jobs::catalog::Catalog;
 use crate::jobs::job_prefix;
 use crate::node::NodeOptions;
 
@@ -100,6 +103,13 @@ async fn print_at_hosts(
     Ok(())
 }
 
+/// True if the process that runs in a home follows a job.
+async fn is_followed(home: &Path, job: JobId) -> bool {
+    let query = JobQuery::one(job, JobScope::Own, Detail::Counts);
+    let snapshot = control::snapshot(home, query).await.ok().flatten();
+    snapshot.is_some_and(|node| node.jobs.iter().any(JobSnapshot::is_followed))
+}
+
 /// Prints the logs of a job, or of the latest one.
 ///
 /// # Errors
@@ -107,20 +117,19 @@ async fn print_at_hosts(
 pub async fn logs(console: Console, options: &NodeOptions, wanted: &Logs) -> Result<(), Fail> {
     let prefix = wanted.job.as_deref().map(job_prefix).transpose()?;
     let Catalog { jobs, .. } =
-        Catalog::read(&options.homes()?, &prefix.unwrap_or_default()).await?;
-    let latest = jobs.iter().max_by_key(|job| (job.summary.followed, job.summary.created_ms));
-    let JobRecord { summary: job, home, .. } =
-        latest.ok_or_else(|| nothing_known(wanted.job.as_deref()))?;
+        Catalog::read(&options.homes()?, &prefix.unwrap_or_default(), Detail::Counts).await?;
+    let latest = jobs.iter().max_by_key(|(job, _)| (job.is_followed(), job.created_ms));
+    let (job, home) = latest.ok_or_else(|| nothing_known(wanted.job.as_deref()))?;
     check_chunk(&job.job.short(), wanted.chunk, job.first_chunk, job.chunks.into())?;
     let mut reader = LogReader::new(job.job, wanted.chunk.map(|chunk| chunk - job.first_chunk));
     let mut printer =
         Printer { console, first: job.first_chunk, lines: Lines::default(), latest: None };
-    if !job.followed
+    if !job.is_followed()
         && let Some(hosts) = JobHosts::of(home, job.job)
     {
         print_at_hosts(options, home, &hosts, &reader, wanted.follow, &mut printer).await?;
     }
-    let mut goes_on = job.followed;
+    let mut goes_on = job.is_followed();
     let mut passing = reader.clone();
     while goes_on {
         for _ in 0..LOOKS {
@@ -135,12 +144,7 @@ pub async fn logs(console: Console, options: &NodeOptions, wanted: &Logs) -> Res
                 || excerpts.iter().all(|excerpt| excerpt.state != RunState::Done);
             sleep(LOOK).await;
         }
-        let is_followed = |jobs: Vec<control::JobSummary>| {
-            jobs.iter().any(|other| other.job == job.job && other.followed)
-        };
-        goes_on = goes_on
-            && wanted.follow
-            && control::jobs(home).await.ok().flatten().is_some_and(is_followed);
+        goes_on = goes_on && wanted.follow && is_followed(home, job.job).await;
     }
     control::logs(home, &mut reader)
         .await

@@ -210,6 +210,7 @@ async fn run(console: Console, options: &NodeOptions, command: Command) -> Resul
         Command::Exec(step) if step.detach => exec::detach(console, options, &step).await,
         Command::Exec(step) => {
             let machines = step_node::Machines::of(console, &[], &step.machine, step.is_native())?;
+            let machines = step_node::Machines { is_build: step.for_builds, ..machines };
             step_node::serve(console, options, machines).await
         }
         Command::Parallel(_) | Command::Spread(_) => {

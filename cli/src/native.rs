@@ -85,7 +85,8 @@ pub fn report_consent(console: Console, node: &Node) {
     );
     let rights = match is_unconfined {
         true => {
-            "can do all that its user can: read and change all files and keys, and use the network"
+            "uses the network; if the kernel cannot confine it, it can do all that its user can, such as \
+             reading and changing all files and keys"
         }
         false => &rights,
     };
@@ -133,8 +134,7 @@ pub fn report_consent(console: Console, node: &Node) {
         let signals =
             if support.guards_signals() { "" } else { ", and can end those of their user" };
         let message = format!(
-            "this system allows no namespaces: native programs have no /tmp, and see \
-             the list of all processes{signals}"
+            "this system allows no namespaces: native programs see the list of all processes{signals}"
         );
         console.warn(
             &Diagnostic::new(

@@ -1,7 +1,9 @@
 //! Options for the node started by a command, and functions to start it.
 
+mod running;
+
 use std::io;
-use std::path::{Path, PathBuf, absolute};
+use std::path::{Path, PathBuf};
 
 use essaim_base::machine::{all_cpus, half_memory, loopback_place};
 use essaim_jobs::{Diagnostic, JobId};
@@ -13,16 +15,17 @@ use essaim_os::process::this_executable;
 use essaim_run::Settings;
 use essaim_service::remote::{Login, Ssh};
 use essaim_service::vacating::open_vacated;
-use essaim_service::{About, Service, Storage};
+use essaim_service::{Service, Storage};
 use essaim_store::{Home, JobFiles, SavedJob, is_full};
 use essaim_worker::native::Terms as NativeTerms;
 
+pub use self::running::Misfit;
 use crate::console::Console;
 use crate::fail::{Fail, cannot, with_hint};
 use crate::interrupts::Interrupts;
 use crate::invite::volunteer::{Held, gate_address};
 use crate::node_reports::{report_gaps, report_unreached};
-use crate::{homes, invite, native, node_failure, peer_label, ulimits};
+use crate::{invite, native, node_failure, peer_label, ulimits};
 
 /// Name of a private swarm that is made for one occasion.
 const OCCASION: &str = "occasion";
@@ -30,8 +33,6 @@ const OCCASION: &str = "occasion";
 /// Ways to other machines, for the hint of an error that comes from having none.
 pub const WAYS: &str =
     "add --public to work with strangers, or run `essaim pair` for your own machines";
-/// Word in [`NodeOptions::network`] of a node without company.
-const OFFLINE: &str = "offline";
 
 /// Machines that the user has allowed a node to meet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -249,91 +250,6 @@ impl NodeOptions {
         let has_hosts = !hosts.is_empty() || is_at_peers(home.dir(), job.id());
         let company = if has_hosts { Company::Hosts } else { Company::Nobody };
         NodeOptions { swarm, company, ..self.clone() }
-    }
-
-    /// Describes how the node finds and serves peers. A command can use a running node that has all
-    /// of its words: that node may know more peers and addresses, but has no other limits.
-    pub fn network(&self) -> Vec<String> {
-        let NodeOptions { mdns, peers, .. } = self.confined();
-        // A node with company would give the job to others, and one without would find nobody.
-        let search = if self.is_offline() { OFFLINE.to_owned() } else { format!("mdns {mdns}") };
-        let mut words = vec![search, format!("upload {:?}", self.upload)];
-        // In a public swarm, strangers on the internet would get the job.
-        if self.internet.is_some() || !self.swarm.is_private() && !self.is_offline() {
-            words.push(format!("internet {:?}", self.internet));
-        }
-        let shared = self.shared_files.iter().map(|dir| format!("shared {:?}", absolute(dir).ok()));
-        words.extend(shared.chain(self.name.iter().map(|name| format!("name {name}"))));
-        words.extend(self.listen.iter().map(|address| format!("listen {address}")));
-        words.extend(peers.iter().map(|peer| format!("peer {peer}")));
-        let real = |terms: &NativeTerms| {
-            terms.allowance.resolved().unwrap_or_else(|_| terms.allowance.clone())
-        };
-        words.extend(native::words(self.native.as_ref().map(real).as_ref()));
-        words.extend(self.label.clone());
-        words
-    }
-
-    /// Connects to a running node of this user that can do all that a new one with these options
-    /// could, for chunks of `memory_bytes`.
-    pub async fn running(&self, machine: Machine, memory_bytes: u64) -> Option<Service> {
-        self.search(machine, memory_bytes).await.ok()
-    }
-
-    /// Connects to a node as [`NodeOptions::running`] does, for jobs. Warns if they will miss the
-    /// browsers of a node that does not fit.
-    pub async fn running_for_jobs(
-        &self,
-        console: Console,
-        machine: Machine,
-        memory_bytes: u64,
-    ) -> Option<Service> {
-        let found = self.search(machine, memory_bytes).await;
-        let mut unfit = found.as_ref().err().into_iter().flatten();
-        let is_missed = |about: &&About| about.invites && (!about.lends || self.is_offline());
-        if let Some(About { cpus, .. }) = unfit.find(is_missed) {
-            let message = "the volunteers of your running essaim do not work for this command, whose \
-                           options make it run by itself";
-            let hint =
-                format!("give both the same options for the network and the cores: --cpus {cpus}");
-            console.warn(&Diagnostic::new(message, hint), "other-node");
-        }
-        found.ok()
-    }
-
-    /// Returns the first running node that fits, or else describes all that do not.
-    async fn search(&self, machine: Machine, memory_bytes: u64) -> Result<Service, Vec<About>> {
-        // No other home can serve instead of a named one, whose node may be starting or ending.
-        if let Some(home) = &self.home {
-            homes::settle(home).await;
-        }
-        let mut unfit = Vec::new();
-        let homes = match self.homes() {
-            Ok(homes) if machine.sandbox == sandbox::Kind::Process => homes,
-            _ => Vec::new(),
-        };
-        for home in homes {
-            let Some(service) = Service::connect(&home).await else { continue };
-            if self.fits(service.about(), machine, memory_bytes) {
-                return Ok(service.with_cores(machine.cpus));
-            }
-            unfit.push(service.about().clone());
-        }
-        Err(unfit)
-    }
-
-    /// True if a running node can do all that a new one with these options could, for chunks of `memory_bytes`.
-    pub fn fits(&self, about: &About, machine: Machine, memory_bytes: u64) -> bool {
-        let has = |word| about.network.iter().flatten().any(|other| other == word);
-        let fits = about.memory_bytes >= memory_bytes || about.memory_bytes >= half_memory();
-        let has_room = about.cpus > 0 && fits;
-        // Cores that a node lends would work on the job in any case, as those of a peer.
-        let is_modest = about.cpus <= machine.cpus || (about.lends && machine.cpus > 0);
-        about.swarm == self.swarm.id()
-            && self.network().iter().all(has)
-            && (about.lends || !machine.lends)
-            && is_modest
-            && (has_room || machine.cpus == 0)
     }
 
     /// Starts a node for the jobs of this command alone.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use essaim_base::machine::all_cpus;
 use essaim_net::{self as net, SwarmName};
 use essaim_node::sandbox::{self, Kind};
-use essaim_node::{JobStatus, LendingLimit, Node, Status, Terms, Whose};
+use essaim_node::{JobActivity, JobSnapshot, LendingLimit, Node, Status, Terms, Whose};
 use essaim_service::control::Lending;
 use essaim_service::{Guest, Service};
 use essaim_store::Home;
@@ -69,12 +69,12 @@ async fn idle_for(node: &Node, service: &Service, time: Option<Duration>) -> Dur
     let mut chunks_run = 0;
     loop {
         let is_busy = |now: &Status| {
-            now.chunks_run != chunks_run || now.jobs.iter().any(|job| job.running > 0)
+            now.chunks_run != chunks_run || now.jobs.iter().any(|job| job.activity.running > 0)
         };
         let busy = async { status.wait_for(is_busy).await.map(|now| now.chunks_run) };
         match tokio::time::timeout(time, busy).await {
             Ok(Ok(now)) => chunks_run = now,
-            _ if node.open_jobs(1).await.is_empty()
+            _ if node.open_jobs(None).await.is_empty()
                 && !node.timeline().await.is_open
                 && service.finish_unless_reserved() =>
             {
@@ -294,7 +294,8 @@ fn status_line(status: &Status) -> String {
     if let Some(trouble) = &status.trouble {
         line.push_str(&format!("; {}", trouble.inline()));
     }
-    for JobStatus { name, held, running, forgotten_in, .. } in &status.jobs {
+    for JobSnapshot { name, activity, .. } in &status.jobs {
+        let JobActivity { held, running, forgotten_in, .. } = activity;
         line.push_str(&format!("; {name}: {} held, {running} running", count(*held, "chunk")));
         if forgotten_in
             .is_some_and(|left| left.as_secs() > essaim_jobs::bounds::KEEP_SECONDS.into())

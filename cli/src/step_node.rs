@@ -27,10 +27,12 @@ use crate::console::Console;
 use crate::fail::{Fail, with_hint};
 use crate::node::{self, Machine, NodeOptions, unwritable};
 use crate::resident::{Resident, Until};
-use crate::terminal::print_message;
+use crate::terminal;
 
 /// Time for which the node stays after its open jobs have closed.
 const IDLE: Duration = Duration::from_secs(10);
+/// The same time for a node that a build has started. The next build follows after an edit, and is spared the logins.
+const BETWEEN_BUILDS: Duration = Duration::from_mins(5);
 /// Time in which a node must start, or end to make room for the next.
 const START: Duration = Duration::from_secs(120);
 /// Shortest interval between two looks for the node.
@@ -51,6 +53,8 @@ pub struct Machines {
     pub paths: NativeArgs,
     /// True if the steps are native commands.
     pub are_native: bool,
+    /// True if the steps are the programs of a build.
+    pub is_build: bool,
 }
 
 impl Machines {
@@ -68,6 +72,7 @@ impl Machines {
             hosts: machine.ssh.hosts()?,
             paths: machine.native.clone(),
             are_native,
+            is_build: false,
         })
     }
 
@@ -79,6 +84,9 @@ impl Machines {
             ["exec".to_owned(), format!("--node={is_native}"), format!("--cpus={}", self.own.cpus)]
                 .map(Into::into),
         );
+        if self.is_build {
+            words.push("--for-builds".into());
+        }
         words.extend(
             self.hosts.iter().map(|host| format!("--sshlogin={}", host.with_cores()).into()),
         );
@@ -151,7 +159,7 @@ impl StepNode {
                 let label = label_of(service.about());
                 if label == Some(&self.label)
                     || self.machines.hosts.is_empty()
-                        && wanted.fits(service.about(), machine, memory_bytes)
+                        && wanted.misfit(service.about(), machine, memory_bytes).is_none()
                 {
                     return Ok(service.with_cores(machine.cpus));
                 } else if label.is_some() && self.options.home.is_some() && service.give_way().await
@@ -248,7 +256,7 @@ impl StepNode {
         if let Some(new) =
             self.path("log").ok().and_then(|log| take(log).ok()).filter(|new| !new.is_empty())
         {
-            String::from_utf8_lossy(&new).lines().for_each(print_message);
+            terminal::pass_on(&String::from_utf8_lossy(&new));
         }
     }
 }
@@ -256,14 +264,15 @@ impl StepNode {
 /// Runs the node for the steps on some machines, until it has been idle for a while.
 ///
 /// # Errors
-/// Returns an error if the node cannot start, or if it has neither cores nor hosts that work.
+/// Returns an error if the node cannot start, or if it has neither cores nor hosts.
 pub async fn serve(
     console: Console,
     options: &NodeOptions,
     machines: Machines,
 ) -> Result<(), Fail> {
     let StepNode { options, machines, label, .. } = StepNode::of(options, machines);
-    let Machines { own: machine, hosts, .. } = machines;
+    let Machines { own: machine, hosts, is_build, .. } = machines;
+    let idle = if is_build && !hosts.is_empty() { BETWEEN_BUILDS } else { IDLE };
     // This node outlives the step that has started it. Its options may have named such a file.
     close_inherited();
     let home = options.open_home()?;
@@ -281,6 +290,11 @@ pub async fn serve(
     }
     let resident =
         Resident::start(console, options, home, machine.sandbox, machine.terms()).await?;
-    node::add_hosts(console, &resident.service, hosts, Vec::new()).await?;
-    resident.stay(None, Until { end: None, idle: Some(IDLE) }).await
+    // If all hosts fail, each step learns that from the node, which therefore stays.
+    if let Err(error) = node::add_hosts(console, &resident.service, hosts, Vec::new()).await
+        && !resident.service.have_hosts_failed().await
+    {
+        return Err(error);
+    }
+    resident.stay(None, Until { end: None, idle: Some(idle) }).await
 }

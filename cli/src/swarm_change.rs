@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use essaim_jobs::Diagnostic;
 use essaim_net::SwarmName;
-use essaim_node::{StartedNode, started_here};
+use essaim_node::{JobQuery, StartedNode, started_here};
 use essaim_service::control::{self, LendingRequest};
 use essaim_store::Home;
 use futures::future::join_all;
@@ -92,7 +92,7 @@ impl Running {
                 node.can_finish = true;
                 return Ok(Some((status.peer, status.name)));
             }
-            control::snapshot(home)
+            control::snapshot(home, JobQuery::default())
                 .await
                 .map(|answer| answer.map(|snapshot| (snapshot.peer, snapshot.name)))
         };

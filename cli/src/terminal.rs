@@ -10,6 +10,7 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use ::console::{Term, colors_enabled_stderr, is_dumb, set_colors_enabled, truncate_str};
+use essaim_base::locking::Locking;
 use essaim_jobs::printable;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle, TermLike};
 
@@ -32,6 +33,9 @@ static IS_LINE_OPEN: AtomicBool = AtomicBool::new(false);
 
 /// True if the terminal shows a QR code, which further lines would push out.
 static HAS_CODE: AtomicBool = AtomicBool::new(false);
+
+/// Text that has been printed last by [`print_prose`] or [`pass_on`].
+static LAST_PROSE: Mutex<String> = Mutex::new(String::new());
 
 /// Returns the numbers of rows and of columns, if standard error is a terminal that knows them.
 pub fn size() -> Option<(usize, usize)> {
@@ -63,10 +67,26 @@ pub fn print_passing(message: &str) -> bool {
 
 /// Prints a message for people, as [`print_message`] does. On a terminal, its lines break between words.
 pub fn print_prose(message: &str) {
+    message.clone_into(&mut LAST_PROSE.locked());
     print_message(&size().map_or_else(
         || message.to_owned(),
         |(_, columns)| wrap(&printable(message), columns, "  "),
     ));
+}
+
+/// Prints the messages of another process of essaim as they are.
+pub fn pass_on(messages: &str) {
+    messages.trim_end().clone_into(&mut LAST_PROSE.locked());
+    messages.lines().for_each(print_message);
+}
+
+/// True if a message only repeats the last one that has been printed, perhaps behind the name of a step.
+pub fn has_just_printed(message: &str) -> bool {
+    let printed = LAST_PROSE.locked();
+    let last = printed
+        .rsplit_once("\nessaim")
+        .map_or(printed.strip_prefix("essaim"), |(_, last)| Some(last));
+    last.is_some_and(|last| last.starts_with(": ") && message.ends_with(last))
 }
 
 /// True if a person can see a question, and type the answer.

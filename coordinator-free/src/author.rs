@@ -12,6 +12,7 @@ use crate::holders::Holders;
 use crate::invitation::Invitations;
 use crate::io::Notice;
 use crate::seals::Seals;
+use crate::seats::Sharing;
 use crate::upload::Upload;
 use crate::verification::Verification;
 
@@ -37,6 +38,7 @@ pub(crate) struct Author {
     pub(crate) endgame: Endgame,
     pub(crate) upload: Upload,
     pub(crate) holders: Holders,
+    pub(crate) sharing: Sharing,
     /// Chunks whose accepted outputs are being stored.
     pub(crate) collecting: BTreeSet<ChunkIndex>,
     /// Accepted outputs that wait for the sample, each with its worker: the job's last one, or any of an open job.
@@ -63,6 +65,7 @@ impl Author {
             endgame: Endgame::Far { at: now, open },
             upload: Upload::default(),
             holders: Holders::default(),
+            sharing: Sharing::default(),
             collecting: BTreeSet::new(),
             held_back: BTreeMap::new(),
             may_grow: config.is_open(),
@@ -75,6 +78,12 @@ impl Author {
     /// Returns the number of results, checks and failures that the author's node remembers.
     pub(crate) fn len(&self) -> usize {
         self.verification.len() + self.failures.len()
+    }
+
+    /// Forgets the results and the holders of a step that is over. An open job may have any number of steps.
+    pub(crate) fn forget_step(&mut self, chunk: ChunkIndex) {
+        self.verification.forget(chunk);
+        self.holders.forget(chunk);
     }
 
     /// True if the author's node has received a result for the chunk from `node`.

@@ -186,20 +186,10 @@ pub struct Tuning {
     pub are_runs_binding: bool,
     /// True if this member is the author's, and has left the job to the others. It runs only the chunks that they drop.
     pub is_last_resort: bool,
-    /// Way in which the job gets its chunks, and in which they reach its members.
-    pub supply: Supply,
-}
-
-/// Way in which a job gets its chunks, and in which they reach its members.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Supply {
-    /// All chunks are known from the start. Members request them.
-    Table,
-    /// The job is open: its author [appends](crate::Input::Append) chunks, up to [`Config::chunks`]. Members request them.
-    Appended,
-    /// The job is open, and a [`Placer`](crate::placement::Placer) chooses the member for each chunk. It goes by what
-    /// members say that they hold, so their results must need no checks.
-    Placed,
+    /// True if the author's invitation says that the job cannot do without peers, so that its node has chunks to give.
+    pub is_needed: bool,
+    /// True if the author [appends](crate::Input::Append) chunks while the job runs, up to [`Config::chunks`].
+    pub is_open: bool,
 }
 
 impl Config {
@@ -211,12 +201,12 @@ impl Config {
 
     /// True if the author appends chunks while the job runs.
     pub(crate) fn is_open(&self) -> bool {
-        self.tuning.supply != Supply::Table
+        self.tuning.is_open
     }
 
-    /// True if no member requests chunks, because they are placed.
-    pub(crate) fn is_placed(&self) -> bool {
-        self.tuning.supply == Supply::Placed
+    /// True if the job is open, and the results of its steps are believed without a check.
+    pub(crate) fn has_unchecked_steps(&self) -> bool {
+        self.is_open() && !self.are_results_checked()
     }
 }
 
@@ -226,15 +216,10 @@ impl Tuning {
         self.duplicators > 0
     }
 
-    /// Returns the defaults for a job with this supply. Whoever has appended a chunk waits for it, so no result is held back.
+    /// Returns the defaults for an open job. Whoever has appended a chunk waits for it, so no result is held back.
     #[must_use]
-    pub fn of(supply: Supply) -> Tuning {
-        let table = Tuning::default();
-        match supply {
-            Supply::Table => table,
-            Supply::Appended => Tuning { supply, flush: Duration::ZERO, ..table },
-            Supply::Placed => Tuning { supply, flush: Duration::ZERO, duplicators: 0, ..table },
-        }
+    pub fn open() -> Tuning {
+        Tuning { is_open: true, flush: Duration::ZERO, ..Tuning::default() }
     }
 }
 
@@ -279,7 +264,8 @@ impl Default for Tuning {
             is_reproducible: true,
             are_runs_binding: false,
             is_last_resort: false,
-            supply: Supply::Table,
+            is_needed: false,
+            is_open: false,
         }
     }
 }

@@ -15,6 +15,9 @@ use crate::message::{CONTACTS, Contact, Record};
 pub(crate) const FIRST_GROUP: u64 = 0;
 /// Age from which a report about a member of another group no longer counts.
 pub(crate) const BELIEVED: Duration = Duration::from_secs(10);
+/// Time for which the messages of a new member may be older than its assignment to a group. It is less than the pause
+/// after which the member repeats them.
+const ON_ITS_WAY: Duration = Duration::from_millis(500);
 
 /// Directory of the members of other groups, kept at the author's node. Empty at every other
 /// member.
@@ -71,6 +74,11 @@ impl Directory {
     /// Returns the number of new members that have not reported from their groups yet.
     pub(crate) fn on_their_way(&self) -> usize {
         self.sent.len()
+    }
+
+    /// True if a new member was sent to a group so recently that it may not have heard of that yet.
+    pub(crate) fn is_just_sent(&self, now: Duration, node: &NodeId) -> bool {
+        self.sent.get(node).is_some_and(|(_, at)| now < *at + ON_ITS_WAY)
     }
 
     /// Forgets the new members that have not reported from their groups in time.

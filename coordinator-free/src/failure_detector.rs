@@ -310,8 +310,8 @@ impl FailureDetector {
         chunks: &Chunks,
         elsewhere: Duration,
     ) -> bool {
-        // A placed chunk may wait for its inputs, or behind one of another job, for any time.
-        if ctx.is_following() || ctx.config.is_placed() {
+        // A step may wait for its inputs, or behind one of another job, for any time.
+        if ctx.is_following() || ctx.config.is_open() {
             return false;
         }
         let now = ctx.now;

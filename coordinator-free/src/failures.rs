@@ -78,9 +78,9 @@ pub(crate) struct Failures {
     has_advanced: bool,
     /// True if a chunk that exceeds a limit does not count among those given up.
     pub(crate) bears_limits: bool,
-    /// True if a further member is on its way. Only placed chunks go by that.
+    /// True if a further member is on its way. Only the chunks of an open job go by that.
     pub(crate) expects_member: bool,
-    /// Placed chunks that have shared a machine with others.
+    /// Chunks of an open job that have shared a machine with others.
     pub(crate) crowded: ChunkSet,
     /// Those of them that have lacked room there, and need a machine for themselves.
     pub(crate) alone: ChunkSet,
@@ -226,7 +226,7 @@ impl Failures {
             let recurs = |note: &FailureNote| note.deterministic || note.kind == FailureKind::Limit;
             let is_sure = is_decided && failure.reports.iter().all(|(_, note)| recurs(note));
             let patience = match is_sure {
-                _ if ctx.config.is_placed() && !self.expects_member => Duration::ZERO,
+                _ if ctx.config.has_unchecked_steps() && !self.expects_member => Duration::ZERO,
                 true if !self.expects_member => SURE,
                 _ => ctx.config.tuning.lone_failure,
             };

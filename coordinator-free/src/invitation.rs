@@ -225,7 +225,7 @@ impl Invitations {
         // The first chunks may have run all the time.
         let silence = now.saturating_sub(self.first_member.unwrap_or(now) + FIRST_ANSWER);
         let chunk = progress.chunk.unwrap_or(silence);
-        let needs_more = progress.needed > self.latest.needed;
+        let needs_more = progress.needed > self.latest.needed.saturating_mul(2);
         self.latest = Invitation {
             needed: progress.needed,
             waiting: progress.waiting,
@@ -257,7 +257,9 @@ impl Invitations {
             self.announced_ms = Some(budget);
             return false;
         };
-        let is_wider = budget >= LEAST_MS && budget / GROWTH >= *announced;
+        // A budget brings nobody further if a peer comes for each chunk at any cost.
+        let matters = progress.needed < progress.waiting || lacks_members && progress.members > 0;
+        let is_wider = matters && budget >= LEAST_MS && budget / GROWTH >= *announced;
         if is_wider {
             *announced = budget;
         }

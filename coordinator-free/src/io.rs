@@ -1,12 +1,23 @@
 //! Inputs and outputs of the state machine for one node's part in a job. No clock, socket, thread
 //! or file is behind either.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use essaim_jobs::{BlobId, ChunkIndex, ChunkSet, FailureNote, Leaf, NodeId, Signed};
 
 use crate::message::{Close, Load, Message, Reason};
+use crate::seats::Turn;
+
+/// Nodes at which the inputs of a chunk are.
+#[derive(Clone, Debug, Default)]
+pub struct Whereabouts {
+    /// Nodes that hold most of the inputs, each with the bytes that it holds.
+    pub held: BTreeMap<NodeId, u64>,
+    /// True if no other node can run the chunk.
+    pub is_confined: bool,
+}
 
 /// An input event for a member's state machine.
 #[derive(Clone, Debug)]
@@ -87,7 +98,7 @@ pub enum Input {
     Threads(u16),
     /// The number of cores that helpers add to this node's threads has changed. A helper, such as a
     /// browser, is a stranger behind this node: the node answers for its results, and has them pass
-    /// an [`Auditor`](crate::Auditor) first. Helpers check no results of other members.
+    /// the [`Dispatch`](crate::helpers::Dispatch) first. Helpers check no results of other members.
     Helpers(u16),
     /// A helper has run a chunk, whose result is not believed yet. The chunk stays with this member,
     /// but leaves its place at the worker to another one. [`Input::Finished`] follows later.
@@ -122,15 +133,10 @@ pub enum Input {
     Author(NodeId),
     /// An open job has gained this chunk, and all before it. Only the author's member receives this and the next four.
     Append(ChunkIndex),
-    /// A [`Placer`](crate::placement::Placer) has chosen a node for a chunk. Any other node drops it, unless it has begun.
-    Place {
-        /// Chunk that is to run.
-        chunk: ChunkIndex,
-        /// Member that runs it, which may be the author's.
-        node: NodeId,
-    },
-    /// A placed chunk shares its machine with others. If it lacks room there, it may try again alone.
-    Crowded(ChunkIndex),
+    /// The inputs of a chunk of an open job are at the given nodes. This may precede the chunk's [`Input::Append`].
+    Located(ChunkIndex, Whereabouts),
+    /// The turn of this open job to hand out chunks has come; see [`take_turns`](crate::seats::take_turns).
+    Turn(Turn),
     /// The author needs no result for a chunk of an open job any more. The chunk is sealed, and its runs end.
     Withdraw(ChunkIndex),
     /// An open job gains no further chunks, and is done when all are sealed.

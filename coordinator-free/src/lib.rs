@@ -11,7 +11,8 @@
 //! (`outbox`), which has some of them checked by others (`verification`), makes their outputs safe
 //! and seals the chunks (`seals`), and gives up chunks that fail everywhere (`failures`). The author
 //! invites as many idle peers as the job is worth ([`invitation`]). The chunks of an open job are appended
-//! while it runs, and take the same path. Among trusted members, [`placement`] chooses where they run.
+//! while it runs, and take the same path. The open jobs of an author share its machines ([`seats`]). A node passes some of its chunks on
+//! to [`helpers`], such as browsers.
 //!
 //! Without the author, or if they are too many for it, members share the work themselves. A member
 //! that runs out of chunks asks another one for a part of what that one holds (`work_stealing`). A
@@ -39,6 +40,7 @@ mod failure_detector;
 mod failures;
 mod gossip;
 mod groups;
+pub mod helpers;
 mod holders;
 mod intervals;
 pub mod invitation;
@@ -50,20 +52,23 @@ pub mod message;
 mod mode;
 mod outbox;
 mod peer;
-pub mod placement;
 mod replication;
 mod run_reports;
 mod seals;
+pub mod seats;
+mod stragglers;
 mod takeover;
 mod upload;
 mod verification;
 mod work_stealing;
 
-pub use config::{Config, GroupSize, Resume, Supply, Tuning};
+pub use config::{Config, GroupSize, Resume, Tuning};
 pub use decisions::Decision;
 pub use invitation::Invitation;
-pub use io::{Checks, ChunkView, Holder, Input, MemberView, Notice, Output, RunReport, View};
+pub use io::{
+    Checks, ChunkView, Holder, Input, MemberView, Notice, Output, RunReport, View, Whereabouts,
+};
 pub use ledger::{Ledger, Rejection};
 pub use member::{Cell, Member};
 pub use message::{Load, Message, Reason};
-pub use verification::{Auditor, Bound, Standing, Verdict};
+pub use verification::{Bound, Standing};

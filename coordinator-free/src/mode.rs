@@ -74,8 +74,10 @@ impl Following {
     /// Records that the author has answered a digest with the records of this member's group. `held_fellows` is the
     /// [`checksum`] of the group as this member now knows it.
     pub(crate) fn on_answer(&mut self, held_fellows: u64) {
-        self.held_fellows = Some(held_fellows);
-        self.known_fellows = self.asked_fellows;
+        // The answer may be a late one to an earlier question. If the next one changes nothing, it was complete.
+        let is_confirmed = self.held_fellows.replace(held_fellows) == Some(held_fellows);
+        let is_right = self.asked_fellows == Some(held_fellows);
+        self.known_fellows = self.asked_fellows.filter(|_| is_confirmed || is_right);
         self.unanswered = 0;
     }
 

@@ -8,7 +8,7 @@ use std::fmt::{self, Display};
 use crate::Diagnostic;
 
 /// Number of the protocol. It rises with every change to the encoding or the meaning of a message.
-pub const PROTOCOL: u16 = 10;
+pub const PROTOCOL: u16 = 11;
 /// Name of this release of essaim.
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 /// Maximum length of the name of a release, in bytes.

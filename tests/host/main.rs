@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use essaim::run::JobSpec;
 use essaim::swarm::{Config, Error, Kind, StartError, Swarm, Whose, parse_listen};
-use essaim_node::JobSnapshot;
+use essaim_node::{Detail, JobQuery, JobScope, JobSnapshot};
 use essaim_service::{blocking, control};
 use essaim_test_support::{cannot_run, guest, process, until};
 use tokio::runtime::Handle;
@@ -57,7 +57,7 @@ async fn programs_run_in_processes_of_this_executable() {
         assert!(echoed.into_iter().eq(0..20));
         let stuck =
             swarm.map::<_, String>(&program, ["x"]).timeout(Duration::from_secs(3_600)).in_order();
-        let runs = |job: &JobSnapshot| job.members.iter().any(|node| node.running > 0);
+        let runs = |job: &JobSnapshot| job.activity.members.iter().any(|node| node.running > 0);
         until("the chunk runs", || open_jobs(&home).iter().any(runs));
         assert_eq!(sandboxes(), expected, "{sandbox:?}");
         drop(stuck);
@@ -90,7 +90,8 @@ async fn a_native_command_runs_in_the_folder_of_this_process() {
 
 /// Returns the state of the jobs in which the node in a home takes part.
 fn open_jobs(home: &Path) -> Vec<JobSnapshot> {
-    let snapshot = blocking(|| Handle::current().block_on(control::snapshot(home)));
+    let query = JobQuery::all(JobScope::Running, Detail::Overview);
+    let snapshot = blocking(|| Handle::current().block_on(control::snapshot(home, query)));
     snapshot.unwrap().unwrap().jobs
 }
 

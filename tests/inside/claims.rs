@@ -5,7 +5,9 @@ use std::process::Stdio;
 
 use coordinator_free::message::Reason;
 use essaim_jobs::{Description, Limits};
-use essaim_node::{Cause, Config, Job, LendingLimit, NewJob, Node, Terms};
+use essaim_node::{
+    Cause, Config, Detail, Job, JobQuery, JobScope, LendingLimit, NewJob, Node, Terms,
+};
 use essaim_store::{Draft, Home, SavedJob};
 use essaim_test_support::{Events, PATIENCE, Process, World, essaim, guest, process, spawn, until};
 use essaim_worker::Sandbox;
@@ -64,7 +66,7 @@ impl Lender {
             let has_chunk = |id: &u32| process::cpu_seconds(&id.to_string()) > 0.5;
             lender.strangers = lender.running().into_iter().find(has_chunk).unwrap_or(0);
             let jobs = lender.node.status().borrow().jobs.clone();
-            lender.strangers > 0 && jobs.iter().any(|job| job.running > 0)
+            lender.strangers > 0 && jobs.iter().any(|job| job.activity.running > 0)
         });
         lender
     }
@@ -146,11 +148,16 @@ fn an_own_job_uses_more_cores_than_are_lent_and_a_strangers_job_does_not() {
     lender.node.pause(true);
     until("the node is paused", || lender.lending().1 == 0);
     runs_on(2);
-    let findings = lender.runtime.block_on(lender.node.diagnose(job.id, None)).unwrap();
+    let query = JobQuery::one(job.id, JobScope::Own, Detail::Findings(None));
+    let findings = lender.runtime.block_on(lender.node.snapshot(query)).into_findings();
     let is_at_work = |cause| matches!(cause, Cause::GoesOn | Cause::LongRunning);
     assert!(findings.first().is_some_and(|found| is_at_work(found.cause)), "{findings:?}");
     drop(large);
     runs_on(1);
     drop(small);
     runs_on(0);
+    // Without a claim, the pause applies to the own job, too.
+    until("the progress names the pause", || {
+        job.progress.borrow().standby.iter().any(|(_, notice)| notice.cause == Cause::Paused)
+    });
 }

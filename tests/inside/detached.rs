@@ -226,6 +226,13 @@ fn parallel_leaves_its_commands_as_one_job_and_refuses_what_needs_its_process() 
         ran.stderr
     );
     assert_eq!([bench.file("2.txt"), bench.file("all")], ["y\n", "1\n2\n3\n"]);
+    assert!(
+        ran.stderr.contains("1 command failed: `sleep 1; echo $PARALLEL_SEQ y;"),
+        "{}",
+        ran.stderr
+    );
+    let listed = text(bench.run("jobs", &[]));
+    assert!(listed.contains("2 of 3 chunks done, 1 failed"), "{listed}");
     for (words, refused) in [(["--tag", "echo"], "--tag"), (["echo", "{%}"], "{%}")] {
         let ran = parallel(&[&words[..], &[":::", "a"]].concat());
         assert!(

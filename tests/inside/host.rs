@@ -9,7 +9,7 @@ use essaim::swarm::{
     Config, Error, Event, FailureKind, Finished, Results, Swarm, Trust, parse_listen,
 };
 
-use essaim_node::JobSnapshot;
+use essaim_node::{Detail, JobQuery, JobScope, JobSnapshot};
 use essaim_service::{blocking, control};
 use essaim_test_support::{
     Worker, World, example, free_address, guest, spawn, tell, until, wait_for,
@@ -42,7 +42,8 @@ fn config(world: &World, cpus: u16, workers: &[&Worker]) -> Config {
 /// Returns the state of the jobs in which the node in the test's process takes part.
 fn open_jobs(world: &World) -> Vec<JobSnapshot> {
     let home = home(world);
-    let snapshot = blocking(|| Handle::current().block_on(control::snapshot(&home)));
+    let query = JobQuery::all(JobScope::Running, Detail::Overview);
+    let snapshot = blocking(|| Handle::current().block_on(control::snapshot(&home, query)));
     snapshot.unwrap().unwrap().jobs
 }
 
@@ -257,7 +258,8 @@ async fn leaving_the_swarm_ends_running_jobs() {
         (0..16).map(|_| swarm.map::<_, String>(&program, ["now"]).in_order()).collect();
     until("all jobs are open, and one runs", || {
         let jobs = open_jobs(&world);
-        jobs.len() == 16 && jobs.iter().flat_map(|job| &job.members).any(|node| node.running > 0)
+        jobs.len() == 16
+            && jobs.iter().flat_map(|job| &job.activity.members).any(|node| node.running > 0)
     });
     swarm.shutdown().await;
     for mut results in under_way {

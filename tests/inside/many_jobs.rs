@@ -5,6 +5,7 @@ use std::time::Duration;
 use essaim::swarm::{Config, Swarm, Trust, parse_listen};
 use tokio::time::{sleep, timeout};
 
+use essaim_node::{Detail, JobQuery, JobScope};
 use essaim_service::control;
 use essaim_test_support::{PATIENCE, Worker, World, free_address, guest};
 
@@ -34,8 +35,9 @@ async fn a_new_worker_ends_all_waiting_jobs() {
     let waiting: Vec<_> = (0..jobs).map(submit).collect();
     let patience = PATIENCE + Duration::from_secs(jobs);
     let open_jobs = async || {
-        let saved = control::jobs(&home).await.unwrap().unwrap();
-        saved.iter().filter(|job| job.followed).count() as u64
+        let query = JobQuery::all(JobScope::Own, Detail::Counts);
+        let saved = control::snapshot(&home, query).await.unwrap().unwrap().jobs;
+        saved.iter().filter(|job| job.is_followed()).count() as u64
     };
     let are_open = async {
         while open_jobs().await < jobs {

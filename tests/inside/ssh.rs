@@ -11,7 +11,7 @@ use std::thread;
 use essaim::swarm::{Config, Swarm};
 use essaim_service::remote::Order;
 use essaim_test_support::{
-    Ran, Worker, World, essaim, guest, process, run, script, spawn, tell, until,
+    Ran, Worker, World, copy_env, essaim, guest, process, run, script, spawn, tell, until,
 };
 use serde_json::Value;
 
@@ -140,7 +140,7 @@ fn a_worker_outlives_its_first_peer_if_that_is_not_behind_the_tunnel() {
     let home = world.dir.path().join("first");
     let mut first = Worker::start(world.at(&home, "join"));
     let mut worker = Command::new(essaim());
-    essaim_test_support::copy_env(&world.bare("join"), &mut worker);
+    copy_env(&world.bare("join"), &mut worker);
     worker.arg("remote-worker").env("TMPDIR", world.dir.path());
     let timers = "Connections.keep_alive=10ms,Connections.handshake=1h,Connections.silence=1h";
     worker.env("ESSAIM_TEST_TIMERS", timers);
@@ -286,7 +286,7 @@ fn a_command_that_no_host_can_serve_ends() {
     let ran = run(&mut lab.count("dead", 1), b"");
     assert_eq!(
         (ran.status, &ran.event("error")["message"]),
-        (1, &"essaim has started on no host".into())
+        (1, &"host dead: ssh: connect to host dead port 22: No route to host".into())
     );
     fs::remove_file(lab.path("words")).unwrap();
     for host in ["a;touch b", "x,-oProxyCommand=true", "$(true)", ","] {
@@ -297,10 +297,55 @@ fn a_command_that_no_host_can_serve_ends() {
 }
 
 #[test]
+fn a_host_that_is_down_gives_one_message_in_each_door() {
+    let said = "essaim: host dead: ssh: connect to host dead port 22: No route to host\n  \
+                hint: `ssh dead true` must work without a question\n";
+    let lines = [
+        ("run", "--cpus 0 -S dead primes 0..10"),
+        ("run", "--quiet --cpus 0 -S dead primes 0..10"),
+        ("run", "--native --cpus 0 -S dead true ::: 1"),
+        ("run", "--native --detach -S dead true ::: 1"),
+        ("exec", "-n --cpus 0 -S dead -- true"),
+        ("exec", "-n --detach -S dead -- true"),
+        ("parallel", "-S dead true ::: 1 2 3"),
+        ("parallel", "--detach -S dead true ::: 1 2 3"),
+    ];
+    thread::scope(|scope| {
+        for (verb, words) in lines {
+            scope.spawn(move || {
+                let lab = Lab::new(&[]);
+                // The options for all verbs stand before `parallel`.
+                let mut command = Command::new(essaim());
+                copy_env(&lab.verb("run"), &mut command);
+                command.args(["--listen", "127.0.0.1:0", verb]).args(words.split(' '));
+                command.current_dir(lab.path("bin"));
+                let ran = run(&mut command, b"");
+                assert_eq!(ran.stderr, said, "{verb} {words}");
+                assert_ne!(ran.status, 0, "{verb} {words}");
+            });
+        }
+    });
+}
+
+#[test]
+fn the_essaim_in_the_background_tries_a_failed_host_again_for_the_next_command() {
+    let lab = Lab::new(&[]);
+    let step = || {
+        let mut exec = lab.verb("exec");
+        exec.args(["-n", "--cpus", "0", "-S", "late", "--", "echo", "there"]);
+        run(exec.current_dir(lab.path("bin")), b"")
+    };
+    assert!(step().stderr.contains("No route to host"));
+    lab.add("late");
+    symlink(essaim(), lab.path("late/bin/essaim")).unwrap();
+    until("a step has run on the host", || step().stdout == b"there\n");
+}
+
+#[test]
 fn a_rust_program_starts_workers_on_hosts() {
     let lab = Lab::new(&["one"]);
     let mut test = Command::new(std::env::current_exe().unwrap());
-    essaim_test_support::copy_env(&lab.verb("run"), &mut test);
+    copy_env(&lab.verb("run"), &mut test);
     let ran =
         run(test.args(["--ignored", "--exact", "ssh::host_program", "--nocapture"]), b"").well();
     assert!(ran.stderr.contains("outputs: [1, 2, 3]"), "{}", ran.stderr);

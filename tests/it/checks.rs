@@ -138,6 +138,19 @@ fn a_step_that_has_failed_or_has_left_out_a_check_runs_again() {
 }
 
 #[test]
+fn a_step_that_would_begin_too_late_is_left_for_the_next_run_unless_it_was_asked_for() {
+    let machine = Machine(World::new("steps"));
+    let late = machine.clone_with("late", &format!("{WITH_INPUTS}last_start=0"));
+    let (ran, table) = machine.steps(&late, &[]);
+    let left = ["always ok", "tool ok", "reader NOT RUN, left for the next run", "all"];
+    assert_eq!((ran.status, table), (0, left.map(String::from).into()), "{ran:?}");
+    let early = machine.clone_with("early", &format!("{WITH_INPUTS}last_start=3600"));
+    assert_eq!(machine.steps(&early, &[]).1, RAN);
+    assert_eq!(machine.steps(&late, &["--all"]).1, RAN);
+    assert_eq!(machine.steps(&late, &["reader"]).1, RAN[1..]);
+}
+
+#[test]
 fn a_step_fails_if_one_of_its_inputs_does_not_exist() {
     let machine = Machine(World::new("steps"));
     let clone = machine.clone_with("one", &WITH_INPUTS.replace("\"inputs\"", "\"inputs moved\""));

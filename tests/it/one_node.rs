@@ -67,13 +67,24 @@ fn a_run_uses_the_running_node_with_its_own_folder_files_and_streams() {
 }
 
 #[test]
-fn other_options_than_those_of_the_node_start_another_one() {
+fn other_options_than_those_of_the_node_start_another_one_and_are_named() {
     let world = World::new("one-other");
     let node = Worker::start(command(&world, "join"));
-    for other in [&["--upload", "1MiB"][..], &["--peer", &node.address], &["--sandbox", "none"]] {
-        let ran = run(command(&world, "run").args(other).arg(guest("echo")), b"a").well();
-        assert_ne!(ran.event("done")["me"], node.peer, "{other:?}");
+    for (option, value) in [
+        ("--upload", "1MiB"),
+        ("--peer", &node.address),
+        ("--sandbox", "none"),
+        ("--name", "ada"),
+        ("--http", "127.0.0.1:0"),
+    ] {
+        let other = format!("{option}={value}");
+        let ran = run(command(&world, "run").arg(&other).arg(guest("echo")), b"a").well();
+        assert_ne!(ran.event("done")["me"], node.peer, "{other}");
+        let said = format!("this command starts an essaim of its own, because of {option}");
+        assert_eq!(ran.event("other-node")["message"], said);
     }
+    let ran = run(command(&world, "run").arg(guest("echo")), b"a").well();
+    assert!(!ran.stderr.contains("other-node"), "{}", ran.stderr);
 }
 
 #[test]

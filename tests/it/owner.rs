@@ -54,6 +54,8 @@ fn a_paused_node_stops_its_chunks_and_a_resumed_one_finishes_the_job() {
         let found = run(world.author("explain").arg(&job), b"").values();
         found.iter().any(|finding| finding["cause"] == "paused")
     });
+    let top = tell(&world, "top", &home);
+    assert_eq!(top["jobs"][0]["members"][0]["delay"], "paused by its owner", "{top}");
     assert_eq!((process::thread_cpu_seconds(stopped[0].0), worker.sandboxes()), (used, stopped));
     assert!(tell(&world, "status", &home)["chunks_run"].as_u64() < Some(60));
     assert!(child.try_wait().unwrap().is_none(), "the job ended without a node that runs it");

@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+import signal
 import subprocess
 import tempfile
 import time
@@ -98,8 +99,14 @@ class World:
         """Returns the options that keep a node in this swarm, and on this machine."""
         return ["--home", str(home), "--public", "--swarm", self.swarm, "--no-mdns", "--listen", "127.0.0.1:0"]
 
-    def start(self, verb, options):
-        home = self.folder / f"home{len(self.processes)}"
+    def restart(self, server, *options):
+        """Ends `essaim serve`, and starts it again with the same home."""
+        server.process.send_signal(signal.SIGINT)
+        server.process.wait()
+        return self.start("serve", options, server.home)
+
+    def start(self, verb, options, home=None):
+        home = home or self.folder / f"home{len(self.processes)}"
         with home.with_suffix(".log").open("wb") as log:
             command = [ESSAIM, verb, "--json", *self.where(home), *options]
             process = subprocess.Popen(command, env=self.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)

@@ -2,6 +2,7 @@
 
 import io
 import json
+import re
 import signal
 from urllib.error import HTTPError
 from urllib.parse import quote
@@ -123,6 +124,27 @@ def test_the_projector_draws_the_picture_and_thanks_name_only_those_who_agree(wo
     output(node.command("invite", "--thanks", file))
     assert "1 volunteer who did not ask to be named" in file.read_text()
     guest.assert_clean()
+
+
+def test_an_interrupted_job_does_not_replace_the_picture_of_the_thanks(world, screen):
+    node = Inviter(world, "--cpus", "0", "--invite-trust")
+    node.lend(screen, "Zoe")
+
+    def picture():
+        # This request lets the node save what it has.
+        node.server.api("GET", "/invitation")
+        output(node.command("invite", "--thanks", file := world.folder / "thanks.html"))
+        return re.findall(r"data:image/bmp[^\"]+", file.read_text())
+
+    output(node.start("mandelbrot", "0..48", "--block", "4", "--", "64", "48"))
+    whole = until(picture)
+    accepted = node.tab("Zoe")["accepted"]
+    job = node.start("mandelbrot", "0..8640", "--block", "1", "--", "15360", "8640")
+    until(lambda: node.tab("Zoe")["accepted"] > accepted)
+    [large] = until(lambda: [one["job"] for one in node.server.api("GET", "/jobs") if one["chunks"] == 8640])
+    node.server.api("POST", f"/jobs/{large}/cancel")
+    job.communicate()
+    assert picture() == whole
 
 
 def test_the_thanks_follow_a_choice_that_is_made_after_stop(world, screen):

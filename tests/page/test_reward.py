@@ -115,8 +115,6 @@ def test_neither_the_projector_nor_the_link_shows_a_job_that_was_not_open_to_it(
     assert node.server.api("GET", "/invitation")["jobs"] == [] and shown_job(node) is None
     assert [rows(node, job["job"]) for job in jobs] == [b""] * 4
 
-    # Without the cache, the files of so short a job may be gone before the page asks for its picture.
-    screen.tolerate("status of 410")
     output(node.start(*FRACTAL))
     expect(screen.tile("of “mandelbrot”")).to_have_text("100 %")
     assert "secret" not in page.content()
@@ -126,7 +124,7 @@ def test_the_projector_has_room_for_the_names_of_a_class(world, screen):
     node, page = Inviter(world, "--cpus", "1"), screen.page
     cut = """(names) => names.filter((name) => name.scrollWidth > name.clientWidth || name.scrollHeight > name.clientHeight
         || name.getBoundingClientRect().bottom > innerHeight).length"""
-    output(node.command("run", "--cpus", "1", *FRACTAL))
+    output(node.start(*FRACTAL))
     screen.open(node.server, "projector")
     expect(page.locator("canvas")).to_be_visible()
     pupils = []

@@ -59,9 +59,10 @@ def test_screenshots_of_a_running_job(world, screen):
 
 
 @pytest.mark.skipif(not FOLDER, reason="optional: ESSAIM_SCREENSHOTS names no folder")
-def test_screenshots_of_a_class(world, context, screen):
+def test_screenshots_of_a_class(world, browser, screen):
     node = Inviter(world, "--cpus", "0", "--invite-name", "Prof. Ada", "--invite-about", "We draw a fractal.", "--invite-trust")
-    guests = [Screen(context.new_page()) for _ in range(6)]
+    # Pages of one profile would be one volunteer.
+    guests = [Screen(browser.new_page(locale="en-US")) for _ in DEVICES]
     for number, (guest, name) in enumerate(zip(guests, DEVICES)):
         node.lend(guest, name, is_named=number < 4)
 
@@ -82,3 +83,5 @@ def test_screenshots_of_a_class(world, context, screen):
     output(node.command("invite", "--thanks", file := world.folder / "thanks.html"))
     guests[0].page.goto(file.as_uri())
     save(guests[0].page, "thanks", 800, 900)
+    for guest in guests:
+        guest.page.close()

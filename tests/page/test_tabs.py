@@ -82,6 +82,7 @@ def test_the_owners_page_invites_shows_browsers_and_revokes(world, context, scre
     expect(screen.page.get_by_role("table", name="Volunteers").get_by_role("rowheader")).to_contain_text(f"{MARKUP}computer")
     screen.audit()
     screen.button("Revoke the link").click()
+    screen.button("Revoke it").click()
     expect(guest.get_by_role("alert")).to_contain_text("This invitation has ended")
     expect(screen.button("Invite volunteers")).to_be_visible()
 

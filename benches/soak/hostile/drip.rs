@@ -19,7 +19,7 @@ use libp2p::swarm::{
     ConnectionDenied, ConnectionHandler, ConnectionHandlerEvent, ConnectionId, FromSwarm,
     NetworkBehaviour, SubstreamProtocol, THandler, THandlerInEvent, THandlerOutEvent, ToSwarm,
 };
-use libp2p::{PeerId, Stream, StreamProtocol, Swarm, SwarmBuilder, noise, tcp, yamux};
+use libp2p::{PeerId, Stream, StreamProtocol, Swarm, SwarmBuilder, tcp, yamux};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{Count, Field, KEY_LIFE, honest_job};
@@ -69,7 +69,7 @@ pub async fn run(field: &Field, count: Count) {
 pub fn plain_client<B: NetworkBehaviour>(behaviour: B) -> Swarm<B> {
     SwarmBuilder::with_new_identity()
         .with_tokio()
-        .with_tcp(tcp::Config::default(), noise::Config::new, yamux::Config::default)
+        .with_tcp(tcp::Config::default(), libp2p_tls::Config::new, yamux::Config::default)
         .unwrap()
         .with_behaviour(|_| behaviour)
         .unwrap()

@@ -132,6 +132,9 @@ pub struct Exec {
     /// Be the node for steps with these options, which may be native ones
     #[arg(long, value_name = "NATIVE", hide = true)]
     pub node: Option<bool>,
+    /// Let that node wait for the next build
+    #[arg(long, hide = true)]
+    pub for_builds: bool,
     /// Command and its arguments, given after `--` on the command line.
     #[arg(skip)]
     pub command: Vec<String>,

@@ -42,9 +42,9 @@ pub struct Freedoms {
     /// Let native programs use the network, also the ports of this machine
     #[arg(long, help_heading = NATIVE, hide_short_help = true)]
     pub allow_network: bool,
-    /// Let native programs read your files and keys, and use the network
+    /// Run native programs also if the kernel cannot confine them
     ///
-    /// This is for programs that the confinement hinders, and kernels without Landlock. The limits
+    /// They can use the network, and on a kernel without Landlock read your files and keys. The limits
     /// on time, memory and disk still hold. If essaim runs as root, the user is `nobody`.
     #[arg(long, help_heading = NATIVE, hide_short_help = true)]
     pub allow_all: bool,

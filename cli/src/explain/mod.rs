@@ -6,13 +6,9 @@ mod given;
 mod served;
 
 use std::path::Path;
-use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use essaim_jobs::{Diagnostic, JobId, NodeId, printable_line};
-use essaim_node::{Cause, ChunkLabels, Finding, JobOutcome, Segment};
-use essaim_service::control;
-use essaim_store::{Home, SavedJob, free_bytes};
+use essaim_jobs::{Diagnostic, printable_line};
+use essaim_node::{Cause, Detail, Finding, JobOutcome, JobSnapshot, JobStage};
 use serde::Serialize;
 use serde_json::json;
 use utoipa::ToSchema;
@@ -23,16 +19,12 @@ use super::args::Explain;
 use super::console::{Console, print, print_text};
 use super::fail::Fail;
 use super::format::{counts, short};
-use super::homes::{Reached, reach};
-use super::jobs::catalog::{Catalog, JobRecord, State};
+use super::jobs::catalog::{Catalog, state_name};
 use super::jobs::{ending, job_prefix, remedy, result};
 use super::node::NodeOptions;
 
 pub use diagnosis::{hint, sentence};
 pub use served::Served;
-
-/// Minimum free disk space, in bytes; a disk with less counts as full.
-const FULL_BYTES: u64 = 1 << 20;
 
 /// Reason why a job or a chunk is waiting or has failed, as printed by `essaim explain --json`.
 #[derive(Serialize, ToSchema)]
@@ -61,7 +53,7 @@ struct Report {
     job: String,
     /// Name of the job, derived from the file name of its program.
     name: String,
-    state: State,
+    stage: JobStage,
     /// Result of an ended job: `done`, `cancelled` or `failed`.
     result: Option<&'static str>,
     /// Description of the job's progress or end for people.
@@ -87,19 +79,19 @@ pub async fn explain(
     wanted: &Explain,
 ) -> Result<(), Fail> {
     let prefix = wanted.job.as_deref().map(job_prefix).transpose()?;
+    let detail = Detail::Findings(wanted.chunk);
     let Catalog { jobs, silences } =
-        Catalog::read(&options.homes()?, &prefix.unwrap_or_default()).await?;
+        Catalog::read(&options.homes()?, &prefix.unwrap_or_default(), detail).await?;
     silences.iter().for_each(|silence| console.warn(silence, "no-answer"));
     let mut reports = Vec::new();
-    for job in jobs.iter().filter(|job| job.is_stored) {
-        reports.push(of_unfinished(job, wanted.chunk).await?);
+    for (job, home) in jobs.iter().filter(|(job, _)| job.is_stored()) {
+        reports.push(Report::new(job, home, wanted.chunk)?);
     }
     let served =
         Some(Served::here(options)?).filter(|served| wanted.job.is_none() && !served.is_empty());
-    let last = jobs.first().and_then(|job| Some((&job.home, job.end()?)));
-    if reports.is_empty() && (last.is_some() || served.is_none()) {
-        let (home, last) = last.ok_or_else(|| nothing_known(wanted.job.as_deref()))?;
-        reports.push(of_ended(home, last, wanted.chunk)?);
+    if reports.is_empty() && (!jobs.is_empty() || served.is_none()) {
+        let (last, home) = jobs.first().ok_or_else(|| nothing_known(wanted.job.as_deref()))?;
+        reports.push(Report::new(last, home, wanted.chunk)?);
     }
     for report in &reports {
         if console.is_json() {
@@ -143,23 +135,45 @@ pub fn check_chunk(job: &str, chunk: Option<u32>, first: u32, chunks: u64) -> Re
 }
 
 impl Report {
-    fn unfinished(record: &JobRecord, findings: Vec<Finding>) -> Report {
-        let job = &record.summary;
-        let state = record.state();
+    /// Creates the report on a job of the given home. The job's findings concern `chunk`, if it is given.
+    ///
+    /// # Errors
+    /// Returns an error if the job has no such chunk.
+    fn new(job: &JobSnapshot, home: &Path, chunk: Option<u32>) -> Result<Report, Fail> {
+        check_chunk(&job.job.short(), chunk, job.first_chunk, job.chunks.into())?;
         let progress = counts(job.chunks.into(), job.sealed.into(), job.failed.into(), "here");
-        let name = printable_line(&job.name);
-        let progress = format!("{progress}, {}", state.name());
-        let command = record.outcome.as_ref().and_then(|outcome| outcome.command.as_deref());
-        Report {
+        let command = job.outcome.as_ref().and_then(|outcome| outcome.command.as_deref());
+        let report = Report {
             job: job.job.to_string(),
-            name,
-            state,
+            name: job.name.clone(),
+            stage: job.stage,
             result: None,
-            progress,
+            progress: format!("{progress}, {}", state_name(job.stage)),
+            findings: job.findings.clone(),
             seed: job.seed.clone(),
-            given: Given::of(&record.home, Some(job.job)),
-            more: DebugCommands::of(&record.home, job.job, command, &findings),
-            findings,
+            more: DebugCommands::of(home, job.job, command, &job.findings),
+            given: Given::of(home, Some(job.job)),
+        };
+        Ok(match (job.stage, job.end()) {
+            (JobStage::Awaited | JobStage::Ended, Some(outcome)) => report.ended(outcome),
+            _ => report,
+        })
+    }
+
+    /// Adds to a report how its job has ended, and what can still be done.
+    fn ended(mut self, outcome: &JobOutcome) -> Report {
+        let ends = [Cause::Done, Cause::Cancelled, Cause::SomeFailed];
+        for finding in &mut self.findings {
+            if finding.chunk.is_none() && ends.contains(&finding.cause) {
+                finding.hint.get_or_insert_with(|| remedy(finding.cause, Some(outcome)));
+            }
+        }
+        Report {
+            name: outcome.name.clone(),
+            stage: JobStage::Ended,
+            result: Some(result(outcome)),
+            progress: ending(outcome),
+            ..self
         }
     }
 
@@ -192,7 +206,7 @@ impl Report {
             let mut fields = json!(Explanation::new(finding.clone(), short(&self.job)));
             fields["job"] = self.job.as_str().into();
             fields["name"] = self.name.as_str().into();
-            fields["state"] = self.state.name().into();
+            fields["state"] = state_name(self.stage).into();
             fields["result"] = self.result.into();
             fields["seed"] = self.seed.as_deref().into();
             if let Some(more) = self.more.as_ref().filter(|more| Some(more.chunk) == finding.chunk)
@@ -203,107 +217,4 @@ impl Report {
         });
         lines.chain(self.given.json(&self.job)).collect()
     }
-}
-
-/// Returns the report on an ended job of the given home. If `chunk` is given, only the reasons that
-/// concern this chunk are included.
-///
-/// # Errors
-/// Returns an error if the job has no such chunk.
-fn of_ended(home: &Path, outcome: &JobOutcome, chunk: Option<u32>) -> Result<Report, Fail> {
-    check_chunk(short(&outcome.job), chunk, outcome.first_chunk, outcome.chunks.into())?;
-    let seconds = seconds_since(outcome);
-    let findings = chunk.map_or_else(|| outcome.findings.clone(), |chunk| outcome.of_chunk(chunk));
-    // The outcome does not contain what programs have written to standard error.
-    let stored = |chunk| of_stored(home, JobId::parse(&outcome.job)?, chunk);
-    let complete = |finding: Finding| {
-        let finding = match finding.chunk {
-            Some(chunk) if finding.cause == Cause::Done => stored(chunk).unwrap_or(finding),
-            _ => finding,
-        };
-        let ends = [Cause::Done, Cause::Cancelled, Cause::SomeFailed];
-        let hint = if finding.chunk.is_none() && ends.contains(&finding.cause) {
-            finding.hint.or_else(|| Some(remedy(finding.cause, Some(outcome))))
-        } else {
-            finding.hint
-        };
-        Finding { seconds, hint, ..finding }
-    };
-    Ok(Report {
-        job: outcome.job.clone(),
-        name: outcome.name.clone(),
-        state: State::Ended,
-        result: Some(result(outcome)),
-        progress: ending(outcome),
-        seed: outcome.seed.clone(),
-        given: Given::of(home, JobId::parse(&outcome.job)),
-        more: JobId::parse(&outcome.job)
-            .and_then(|job| DebugCommands::of(home, job, outcome.command.as_deref(), &findings)),
-        findings: findings.into_iter().map(complete).collect(),
-    })
-}
-
-/// Returns the number of seconds since a job ended, or since its author's node left it.
-fn seconds_since(outcome: &JobOutcome) -> Option<u64> {
-    let end = UNIX_EPOCH + Duration::from_millis(outcome.ended_ms);
-    SystemTime::now().duration_since(end).ok().map(|since| since.as_secs())
-}
-
-/// Returns the report on an unfinished job. The process that follows the job knows the reasons.
-/// Without such a process, the disk is searched for them.
-async fn of_unfinished(record: &JobRecord, chunk: Option<u32>) -> Result<Report, Fail> {
-    let JobRecord { summary: job, home, .. } = record;
-    check_chunk(&job.job.short(), chunk, job.first_chunk, job.chunks.into())?;
-    if !job.followed {
-        let stored = chunk.and_then(|chunk| of_stored(home, job.job, chunk));
-        let finding = stored.unwrap_or_else(|| Finding { chunk, ..of_detached(record) });
-        return Ok(Report::unfinished(record, vec![finding]));
-    }
-    let ask = async || control::explain(home, job.job, chunk).await.map(Some);
-    if let Reached::Node(Some(findings)) = reach(home, Home::check_free, ask).await? {
-        return Ok(Report::unfinished(record, findings));
-    }
-    // The job has just ended or been left, or is about to begin.
-    let now = Catalog::read(std::slice::from_ref(home), &job.job.to_string()).await?;
-    match now.jobs.first().and_then(JobRecord::end) {
-        Some(outcome) => of_ended(home, outcome, chunk),
-        None => Ok(Report::unfinished(record, Vec::new())),
-    }
-}
-
-/// Finds the reason why a detached job makes no progress.
-fn of_detached(JobRecord { summary: job, home, outcome, .. }: &JobRecord) -> Finding {
-    let missing = job.chunks.saturating_sub(job.sealed);
-    let outcome = outcome.as_ref();
-    let detached = Finding { number: Some(missing.into()), ..Finding::of(Cause::Detached) };
-    let last = outcome.and_then(|outcome| outcome.findings.first());
-    // A job whose outputs are all here may be over, but its output has not been printed.
-    let mut found = match last {
-        Some(last) if last.cause != Cause::Detached && missing > 0 => last.clone(),
-        _ => detached,
-    };
-    found.seconds = outcome.and_then(seconds_since);
-    let free = free_bytes(home).ok();
-    if found.cause == Cause::DiskFull || free.is_some_and(|free| free < FULL_BYTES) {
-        found = Finding { cause: Cause::DiskFull, number: free, ..found };
-    }
-    found
-}
-
-/// Describes a chunk of a detached or ended job if its output is stored on this machine. `chunk` is
-/// the number of the chunk in the whole run.
-fn of_stored(home: &Path, job: JobId, chunk: u32) -> Option<Finding> {
-    let home = Home::visit(home).ok()?;
-    let me = NodeId(home.keypair("node").ok()?.public());
-    let saved = SavedJob::find(&home, job).ok()?.or_else(|| SavedJob::ended(&home, job))?;
-    let (row, inputs, outputs) = saved.open().ok()?;
-    let manifest = Arc::new(row.manifest.body);
-    let inputs = Arc::new(inputs);
-    let outputs = Arc::new(outputs);
-    let chunk = chunk.checked_sub(manifest.description.first_chunk)?;
-    let output = outputs.standing_for(chunk, outputs.get(chunk)?).ok()?.pop()?;
-    let mut found = [Finding::of_output(chunk, &output, me)];
-    ChunkLabels::new(Segment { manifest, inputs, outputs }).complete(&mut found, me);
-    let [found] = found;
-    Some(found)
 }

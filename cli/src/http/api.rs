@@ -9,7 +9,10 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use axum::http::StatusCode;
+use essaim_base::blob::Blob;
+use essaim_base::locking::Locking;
 use essaim_jobs::JobId;
+use essaim_node::Segment;
 use essaim_run::{DoorRun, ErrorKind, Run};
 use essaim_store::HttpFiles;
 use tokio::sync::{Mutex, Semaphore, watch};
@@ -43,6 +46,10 @@ pub struct Api {
     pub previews: Mutex<Vec<Preview>>,
     /// Lock that is held while a job is opened or removed.
     pub opening: Mutex<()>,
+    /// Result of the fold of the job that has ended last, until a request takes it.
+    folded: std::sync::Mutex<Option<(JobId, Blob)>>,
+    /// True once the server ends.
+    is_closing: watch::Sender<bool>,
     /// Jobs of the API that the node works on.
     followed: watch::Sender<HashSet<JobId>>,
 }
@@ -59,6 +66,8 @@ impl Api {
             peers: Mutex::default(),
             previews: Mutex::default(),
             opening: Mutex::default(),
+            folded: std::sync::Mutex::default(),
+            is_closing: watch::Sender::default(),
             followed: watch::Sender::default(),
         }
     }
@@ -78,12 +87,16 @@ impl Api {
         }
     }
 
-    /// Waits in the background for the end of a job that has just been opened. The caller holds
+    /// Waits in the background for the end of a job that has just been opened, and then runs `complete`. The caller holds
     /// [`Api::opening`].
     ///
     /// # Errors
     /// Returns an error if the job could not be opened.
-    pub async fn keep(self: &Arc<Api>, opened: Result<Run, Fail>) -> Result<JobInfo, Problem> {
+    pub async fn keep<F: Future<Output = ()> + Send + 'static>(
+        self: &Arc<Api>,
+        opened: Result<Run, Fail>,
+        complete: fn(Arc<Api>, Segment) -> F,
+    ) -> Result<JobInfo, Problem> {
         let mut run = opened.map_err(|fail| match fail.kind() {
             ErrorKind::NotStored => Problem::of(StatusCode::INSUFFICIENT_STORAGE, &fail),
             _ => Problem::of(StatusCode::UNPROCESSABLE_ENTITY, &fail),
@@ -95,15 +108,31 @@ impl Api {
             self.monitor.add(segment, progress).await;
         }
         tokio::spawn(async move {
-            if run.ended().await.is_cancelled
-                && let Err(error) = api.monitor.service.home().forget(job)
-            {
-                tracing::warn!(%error, "a job remains on the disk");
+            if run.ended().await.is_cancelled {
+                if let Err(error) = api.monitor.service.home().forget(job) {
+                    tracing::warn!(%error, "a job remains on the disk");
+                }
+            } else if let Ok(segment) = api.monitor.segment(job).await {
+                let mut is_closing = api.is_closing.subscribe();
+                tokio::select! {
+                    () = complete(Arc::clone(&api), segment) => {}
+                    _ = is_closing.wait_for(|is_closing| *is_closing) => {}
+                }
             }
             api.monitor.refresh().await;
             api.followed.send_if_modified(|jobs| jobs.remove(&job));
         });
         self.monitor.find(&job.to_string()).await
+    }
+
+    /// Keeps the result of a job's fold, in place of the last one.
+    pub fn keep_folded(&self, job: JobId, folded: Blob) {
+        *self.folded.locked() = Some((job, folded));
+    }
+
+    /// Takes the result of a job's fold, if it is kept.
+    pub fn take_folded(&self, job: JobId) -> Option<Blob> {
+        self.folded.locked().take_if(|(its, _)| *its == job).map(|(_, folded)| folded)
     }
 
     /// Waits until the node has left a job of the API. Returns at once for any other job.
@@ -114,6 +143,7 @@ impl Api {
 
     /// Waits until the node has left all jobs of the API.
     pub async fn left_all(&self) {
+        self.is_closing.send_replace(true);
         let _opening = self.opening.lock().await;
         // The sender lives as long as `self`.
         let _ = self.followed.subscribe().wait_for(HashSet::is_empty).await;

@@ -4,14 +4,15 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use essaim_jobs::JobId;
-use essaim_service::control::{self, JobSummary};
+use essaim_node::{Detail, JobQuery, JobScope, JobSnapshot};
+use essaim_service::control;
 use essaim_store::Home;
 use futures::future::join_all;
 use tokio::time::timeout;
 
 use super::state::{JobInfo, JobState};
 
-/// Interval at which the other processes are asked. Counting a large job's outputs costs them time.
+/// Interval at which the other processes are asked. Counting a large stored job's outputs costs them time.
 const ASK_EVERY: Duration = Duration::from_secs(2);
 /// Time that a process has for its answer. It may be stopped.
 const ANSWER: Duration = Duration::from_millis(500);
@@ -23,15 +24,16 @@ pub fn other_homes(own: &Home) -> Vec<PathBuf> {
 }
 
 /// Returns the jobs that the process in a home follows, each with that home.
-async fn followed_in(home: PathBuf) -> Vec<(JobSummary, PathBuf)> {
-    let Ok(Ok(Some(jobs))) = timeout(ANSWER, control::jobs(&home)).await else { return Vec::new() };
-    jobs.into_iter().filter(|job| job.followed).map(|job| (job, home.clone())).collect()
+async fn followed_in(home: PathBuf) -> Vec<(JobSnapshot, PathBuf)> {
+    let asked = control::snapshot(&home, JobQuery::all(JobScope::Own, Detail::Counts));
+    let Ok(Ok(Some(node))) = timeout(ANSWER, asked).await else { return Vec::new() };
+    node.jobs.into_iter().filter(JobSnapshot::is_followed).map(|job| (job, home.clone())).collect()
 }
 
 /// Running jobs in the other default homes, each with its home.
 #[derive(Debug, Default)]
 pub struct Elsewhere {
-    jobs: Vec<(JobSummary, PathBuf)>,
+    jobs: Vec<(JobSnapshot, PathBuf)>,
     asked: Option<Instant>,
 }
 
@@ -47,7 +49,7 @@ impl Elsewhere {
 
     /// Describes the jobs.
     pub fn jobs(&self) -> impl Iterator<Item = JobInfo> {
-        self.jobs.iter().map(|(job, _)| JobInfo::new(job.clone(), JobState::Running, false))
+        self.jobs.iter().map(|(job, _)| JobInfo::new(job.into(), JobState::Running, false))
     }
 
     /// Returns the home of one of the jobs.

@@ -41,7 +41,7 @@ const OPEN_RECORDS: usize = 8;
 #[derive(Debug)]
 pub struct Record {
     pub tally: Tally,
-    /// Members and open chunks of the job. `None` unless the job runs.
+    /// State of the job, with its members and open chunks. `None` unless the job runs.
     pub snapshot: Option<JobSnapshot>,
     /// Latest progress of the job, if it has run while the monitor was there.
     pub progress: Option<watch::Receiver<Progress>>,
@@ -94,23 +94,24 @@ impl Record {
             self.bound = own_bound(&segment.outputs);
         }
         self.tally.observe(self.used, snapshot.as_ref());
-        self.traffic = snapshot.as_ref().map_or(self.traffic, |job| job.traffic);
+        self.traffic = snapshot.as_ref().map_or(self.traffic, |job| job.activity.traffic);
         self.snapshot = snapshot;
     }
 
     /// Describes the job while it runs.
-    fn info(&self, job: JobId) -> Option<JobInfo> {
+    fn info(&self) -> Option<JobInfo> {
+        let snapshot = self.snapshot.as_ref()?;
         let Tally { sealed, given_up, .. } = self.tally;
         let rate = &self.tally.rate;
         let left = self.manifest.chunks - sealed;
-        let machines = working(self.snapshot.as_ref()?).count() as u32;
+        let machines = working(snapshot).count() as u32;
         let divided = match &self.segment {
             Some(segment) if given_up > 0 => segment.outputs.divided().len(),
             _ => 0,
         };
-        let given_up = given_up.saturating_sub(divided as u32);
-        let progress = Progress { sealed, given_up, ..Progress::default() };
-        let summary = JobSummary::new(job, &self.manifest, &progress, true);
+        let failed = given_up.saturating_sub(divided as u32);
+        // The tally is what the map of the chunks shows.
+        let summary = JobSummary { sealed, failed, ..snapshot.into() };
         Some(JobInfo {
             rate: rate.per_second().unwrap_or(0.0),
             eta_seconds: rate.seconds_for(left.into()),
@@ -170,7 +171,8 @@ impl Monitor {
 
     /// Adds a job that has just been opened. It may end before the next observation.
     pub async fn add(&self, segment: Segment, progress: watch::Receiver<Progress>) {
-        let open = OpenJob { segment, progress, snapshot: JobSnapshot::default() };
+        let snapshot = JobSnapshot::new(segment.manifest.id(), &segment.manifest);
+        let open = OpenJob { segment, progress, snapshot };
         self.jobs.lock().await.observe_open(open);
         self.refresh().await;
     }
@@ -182,7 +184,7 @@ impl Monitor {
     }
 
     async fn observe(&self, jobs: &mut Jobs) {
-        let open = self.node.open_jobs(CELLS).await;
+        let open = self.node.open_jobs(Some(CELLS)).await;
         let running: Vec<JobId> = open.into_iter().map(|open| jobs.observe_open(open)).collect();
         for (job, record) in &mut jobs.records {
             if record.snapshot.is_some() && !running.contains(job) {
@@ -195,7 +197,9 @@ impl Monitor {
         jobs.trim();
         jobs.elsewhere.update(self.node.home()).await;
         if jobs.read.is_none_or(|read| read.elapsed() >= DISK_EVERY) {
-            let read = tokio::task::block_in_place(|| jobs.stored.read(self.node.home(), &running));
+            let running =
+                jobs.records.values().filter_map(|record| record.snapshot.clone()).collect();
+            let read = tokio::task::block_in_place(|| jobs.stored.read(self.node.home(), running));
             // The list stays as it was.
             read.unwrap_or_else(|error| tracing::warn!(%error, "the stored jobs cannot be read"));
             jobs.read = Some(Instant::now());
@@ -304,7 +308,7 @@ impl Monitor {
 impl Jobs {
     /// Updates the record of a job that runs, and returns its identifier.
     fn observe_open(&mut self, OpenJob { segment, progress, snapshot }: OpenJob) -> JobId {
-        let job = segment.manifest.id();
+        let job = snapshot.job;
         let known = self.records.remove(&job).filter(|record| record.is_of(&segment));
         let mut record = known.unwrap_or_else(|| {
             self.read = None;
@@ -332,10 +336,9 @@ impl Jobs {
             self.stored.jobs().map(|job| (job.summary.job, job)).collect();
         all.extend(self.elsewhere.jobs().map(|job| (job.summary.job, job)));
         for (job, record) in &self.records {
-            all.extend(record.info(*job).map(|info| (*job, info)));
+            all.extend(record.info().map(|info| (*job, info)));
         }
         let mut all: Vec<JobInfo> = all.into_values().collect();
-        all.iter_mut().for_each(|job| job.summary.name = printable_line(&job.summary.name));
         all.sort_by_key(|job| Reverse((job.summary.created_ms, job.summary.job)));
         all
     }

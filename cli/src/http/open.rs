@@ -1,5 +1,6 @@
 //! `essaim open`: opens the page of a running node in the user's browser.
 
+use essaim_node::JobQuery;
 use essaim_service::vacating::label_of;
 use essaim_service::{Service, control};
 use essaim_store::HttpFiles;
@@ -36,7 +37,7 @@ pub async fn open(console: Console, options: &NodeOptions, open: &Open) -> Resul
         let files = HttpFiles::of(&home);
         // The port of a node that was killed may be another user's by now.
         if let Some((url, token)) = files.published()
-            && matches!(control::snapshot(&home).await, Ok(Some(_)))
+            && matches!(control::snapshot(&home, JobQuery::default()).await, Ok(Some(_)))
         {
             let page = page(&url, &token);
             console.print(json!({ "url": page, "home": home.to_string_lossy() }), page)?;

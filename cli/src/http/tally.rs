@@ -132,7 +132,7 @@ impl Tally {
 
     /// Adds the present state to the history. `snapshot` is `None` for the last state of a job.
     pub fn observe(&mut self, now: Instant, snapshot: Option<&JobSnapshot>) {
-        let age = Duration::from_secs(snapshot.map_or(0, |job| job.seconds));
+        let age = Duration::from_secs(snapshot.map_or(0, |job| job.activity.seconds));
         let (began, age) = *self.began.get_or_insert((now, age));
         let seconds = (age + (now - began)).as_secs_f64();
         let mut machines = 0;
@@ -160,7 +160,7 @@ impl Tally {
 
 /// Returns the members of a job that respond and lend cores.
 pub fn working(job: &JobSnapshot) -> impl Iterator<Item = &MemberSnapshot> {
-    job.members.iter().filter(|member| member.alive && member.cores > 0)
+    job.activity.members.iter().filter(|member| member.alive && member.cores > 0)
 }
 
 #[cfg(test)]

@@ -38,6 +38,9 @@ const PORTS: Range<u16> = 7_100..8_000;
 /// Number of attempts to get a port.
 const TRIES: u32 = 10;
 
+/// Task of an HTTP server, with the sender whose end closes it.
+type Server = (watch::Sender<()>, JoinHandle<()>);
+
 /// Link that is being served.
 struct Open {
     record: Record,
@@ -45,7 +48,9 @@ struct Open {
     lock: Option<File>,
     reception: Arc<Reception>,
     gate: Option<Gate>,
-    server: (watch::Sender<()>, JoinHandle<()>),
+    server: Server,
+    /// Address at which the server listens.
+    socket: SocketAddr,
     /// Record of the volunteers as it is on the disk.
     saved: Givers,
     showcase: Showcase,
@@ -64,6 +69,8 @@ struct Inviter {
     /// True if the user has asked for BitTorrent's DHT, with `--internet`.
     is_dht_wanted: bool,
     open: Option<Open>,
+    /// Server that tells the holders of a revoked link so.
+    revoked: Option<Server>,
     /// Place of this node's latest link. A new link thus keeps its TLS.
     place: Terms,
 }
@@ -92,6 +99,7 @@ pub fn start(console: Console, service: &Service, mut gate: GateConfig, is_dht_w
         gate,
         is_dht_wanted,
         open: None,
+        revoked: None,
         place: Terms::default(),
     };
     let mut requests = service.invitation_requests();
@@ -166,7 +174,7 @@ impl Inviter {
         match wish {
             Wish::Open(terms) => self.serve(terms).await?,
             Wish::Revoke if self.open.is_none() => _ = Record::change(&self.files, Record::end)?,
-            Wish::Revoke => self.close(true).await?,
+            Wish::Revoke => self.revoke().await?,
             Wish::Rest => self.rest().await?,
             Wish::Hide(number, is_hidden) if let Some(Open { record, .. }) = &mut self.open => {
                 record.hidden.remove(&number);
@@ -183,7 +191,31 @@ impl Inviter {
         let givers = self.save().await.unwrap_or_default();
         let volunteers = self.open.iter().flat_map(|open| open.record.shown(&givers)).collect();
         let jobs = givers.jobs().iter().map(|opened| opened.job.to_string()).collect();
-        Ok(Invitation { link, tabs: self.port.status().tabs, volunteers, jobs })
+        let has_work = |givers: &Givers| givers.ranked().iter().any(|giver| giver.chunks > 0);
+        let has_thanks = match &self.open {
+            Some(open) if open.lock.is_some() => has_work(&open.saved),
+            _ => blocking(|| self.saved_givers()).is_some_and(|givers| has_work(&givers)),
+        };
+        Ok(Invitation { link, tabs: self.port.status().tabs, volunteers, jobs, has_thanks })
+    }
+
+    /// Reads the volunteers of the saved link. Blocks.
+    fn saved_givers(&self) -> Option<Givers> {
+        Record::read(&self.files).ok()??.givers(&self.files).ok()
+    }
+
+    /// Ends the link. Its port says so to those who return, until the link's time is over or a new link needs the port.
+    async fn revoke(&mut self) -> Result<(), Fail> {
+        let ending = self.open.as_ref().map(|open| (open.socket, open.record.card.left()));
+        let saved = self.close(true).await;
+        if let Some((address, left)) = ending
+            && let Ok(socket) = TcpListener::bind(address).await
+        {
+            let (closing, closed) = watch::channel(());
+            let serve = timeout(left, connections::serve(socket, server::of_ended_link(), closed));
+            self.revoked = Some((closing, tokio::spawn(async move { _ = serve.await })));
+        }
+        saved
     }
 
     /// Saves the record of the volunteers if it has changed, and returns it. Renews their view of the job, too.
@@ -219,6 +251,10 @@ impl Inviter {
     }
 
     async fn serve(&mut self, mut terms: Terms) -> Result<(), Fail> {
+        if let Some((closing, server)) = self.revoked.take() {
+            drop(closing);
+            let _ = server.await;
+        }
         if let Some(open) = &self.open
             && open.record.clone().apply(&terms)
         {
@@ -318,9 +354,20 @@ impl Inviter {
         let window = Arc::clone(&showcase.window);
         let router =
             server::router(console, Arc::clone(&reception), window, &record, closed.clone());
+        let address = socket.local_addr().unwrap_or(record.address);
         let server = (closing, tokio::spawn(connections::serve(socket, router, closed)));
         let gate = self.open_gate(&reception, &record).await;
-        Ok(Open { record, lock, reception, gate, server, saved, showcase, is_trusted: false })
+        Ok(Open {
+            record,
+            lock,
+            reception,
+            gate,
+            server,
+            socket: address,
+            saved,
+            showcase,
+            is_trusted: false,
+        })
     }
 
     /// Saves the page of thanks of a link whose counts a new one replaces.

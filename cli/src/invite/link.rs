@@ -63,6 +63,9 @@ pub struct Invitation {
     /// Identifiers of the latest jobs that have been open to the valid link, in the order in which they were opened.
     #[serde(default)]
     pub jobs: Vec<String>,
+    /// True if there is a page of thanks: a result has been accepted through the latest link, which may have ended.
+    #[serde(default)]
+    pub has_thanks: bool,
 }
 
 /// Link for browsers. Whoever has it can read the programs and inputs of the user's jobs.

@@ -141,7 +141,7 @@ async fn guard(
     next: Next,
 ) -> Response {
     let given = request.uri().path().split('/').nth(1).unwrap_or_default();
-    let mut response = if closed.has_changed().is_err() {
+    let response = if closed.has_changed().is_err() {
         StatusCode::SERVICE_UNAVAILABLE.into_response()
     } else if is_same(given, &host.secret) {
         next.run(request).await
@@ -150,6 +150,16 @@ async fn guard(
     } else {
         (StatusCode::NOT_FOUND, UNKNOWN).into_response()
     };
+    protect(response)
+}
+
+/// Returns the routes at the port of a link that was revoked. Pages that come back thus learn of its end.
+pub(super) fn of_ended_link() -> Router {
+    Router::new().fallback(async || protect((StatusCode::NOT_FOUND, UNKNOWN).into_response()))
+}
+
+/// Adds the headers that all responses have.
+fn protect(mut response: Response) -> Response {
     for (name, value) in HEADERS.into_iter().chain([POLICY]) {
         response.headers_mut().insert(name, HeaderValue::from_static(value));
     }

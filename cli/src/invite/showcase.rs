@@ -12,7 +12,7 @@ use essaim_base::locking::Locking;
 use essaim_jobs::{JobId, Manifest, NodeId, printable_line};
 use essaim_node::{Givers, Node};
 use essaim_service::blocking;
-use essaim_store::{Outputs, PeopleFiles, SavedJob};
+use essaim_store::{Outputs, PeopleFiles};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -180,6 +180,8 @@ pub struct Showcase {
     /// Latest job of the link's record at the last update.
     latest: Option<JobId>,
     saved: Instant,
+    /// True if the saved picture is that of a complete job. No incomplete one replaces it.
+    is_saved_whole: bool,
 }
 
 impl Showcase {
@@ -187,7 +189,15 @@ impl Showcase {
     pub fn new(link: u64, files: Option<PeopleFiles>, givers: &Givers) -> Showcase {
         let latest = givers.jobs().last().map(|opened| opened.job);
         let saved = Instant::now();
-        Showcase { window: Arc::default(), link, files, running: None, latest, saved }
+        Showcase {
+            window: Arc::default(),
+            link,
+            files,
+            running: None,
+            latest,
+            saved,
+            is_saved_whole: false,
+        }
     }
 
     /// True if no running job is shown.
@@ -198,12 +208,13 @@ impl Showcase {
     /// Publishes the present state of the job that is shown, or of the next one.
     pub async fn update(&mut self, node: &Node, givers: &Givers) {
         let Some(latest) = givers.jobs().last().map(|opened| opened.job) else { return };
-        let open = node.open_jobs(1).await;
+        let open = node.open_jobs(None).await;
         let segments: HashMap<_, _> = open
             .into_iter()
             .filter(|open| !open.segment.outputs.is_closed())
             .map(|open| (open.segment.manifest.id(), open.segment))
             .collect();
+        let ended = node.tabs().latest_job().await;
         let is_running = |job: JobId| segments.contains_key(&job);
         blocking(|| {
             let followed = self.running.as_ref().map(|(view, _)| view.preview.job);
@@ -218,7 +229,9 @@ impl Showcase {
                 let view = View::new(opened.job, &segment.manifest);
                 self.running = Some((view, Arc::clone(&segment.outputs)));
             } else if is_new && followed != Some(latest) {
-                self.running = stored(node, latest);
+                // The job has begun and ended between two updates.
+                let ended = ended.filter(|segment| segment.manifest.id() == latest);
+                self.running = ended.map(|its| (View::new(latest, &its.manifest), its.outputs));
             }
             self.advance(givers, is_running);
         });
@@ -233,28 +246,25 @@ impl Showcase {
         view.ended = has_ended.then(Instant::now);
         *self.window.view.locked() = Some(Arc::new(view.clone()));
         let is_helped = givers.jobs().iter().any(|opened| opened.job == job && opened.is_helped);
+        let is_whole = view.sealed == view.chunks;
         if is_helped
+            && (is_whole || !self.is_saved_whole)
             && (has_ended || self.saved.elapsed() >= SAVE_EVERY)
             && let Some(files) = &self.files
             && let Some(picture) = Picture::of(self.link, &view.name, &view.preview)
         {
             self.saved = Instant::now();
+            self.is_saved_whole = is_whole;
             if let Err(error) = picture.write(files) {
                 tracing::warn!(%error, "the picture for the page of thanks was not saved");
             }
         }
         if has_ended {
+            if let Some(Err(error)) = self.files.as_ref().map(|files| view.preview.write(files)) {
+                tracing::warn!(%error, "the picture for the projector was not saved");
+            }
             // An open file would keep the disk space of a job that is removed.
             self.running = None;
         }
     }
-}
-
-/// Reads a job of the user that has begun and ended between two updates, if its files are still there. Blocks.
-fn stored(node: &Node, job: JobId) -> Option<(View, Arc<Outputs>)> {
-    let home = node.home();
-    let saved = SavedJob::find(home, job).ok()?.or_else(|| SavedJob::ended(home, job))?;
-    let (row, _, outputs) = saved.read().ok()?;
-    let is_of_user = row.manifest.body.description.purpose.serves().is_none();
-    is_of_user.then(|| (View::new(job, &row.manifest.body), outputs.into()))
 }

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use essaim_net::SwarmName;
+use essaim_node::{Detail, JobQuery, JobScope};
 use essaim_run::stored::Attaching;
 use essaim_service::control::{self, LendingRequest};
 use essaim_service::{Service, Storage};
@@ -127,8 +128,9 @@ async fn check_strangers(
     if !is_public || is_asked {
         return Ok(());
     }
-    let snapshot = control::snapshot(home).await.ok().flatten();
-    if snapshot.iter().flat_map(|node| &node.jobs).any(|open| open.job == job.id().to_string()) {
+    let query = JobQuery::one(job.id(), JobScope::Running, Detail::Counts);
+    let snapshot = control::snapshot(home, query).await.ok().flatten();
+    if snapshot.is_some_and(|node| !node.jobs.is_empty()) {
         return Ok(());
     }
     let message = format!(

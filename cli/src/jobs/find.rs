@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 
 use essaim_base::saved::whole::{self, SHORT_BYTES};
 use essaim_jobs::JobId;
-use essaim_service::control::JobSummary;
+use essaim_node::{Detail, JobSnapshot, JobStage};
 use essaim_service::vacating::vacate;
 use essaim_service::{Service, Storage};
 use essaim_store::{Home, JobFiles, SavedJob};
 use serde_json::json;
 
-use super::catalog::{Catalog, JobRecord};
+use super::catalog::Catalog;
 use super::ended::{EndedJob, is_over};
 use crate::console::Console;
 use crate::fail::{Fail, cannot};
@@ -101,8 +101,9 @@ impl From<Unavailable> for Fail {
 /// # Errors
 /// Returns the errors of [`read`], and an error if a process that accepts no clients uses the home.
 pub async fn open(options: &NodeOptions, prefix: &str) -> Result<(Access, JobFiles), Unavailable> {
-    let JobRecord { summary: JobSummary { job: id, followed, .. }, home, .. } =
-        unfinished(options, prefix).await?;
+    let (job, home) = unfinished(options, prefix).await?;
+    let id = job.job;
+    let followed = job.is_followed();
     // A node for steps has neither the swarm nor the hosts of the job.
     if !followed {
         vacate(&home).await;
@@ -135,8 +136,7 @@ pub async fn open(options: &NodeOptions, prefix: &str) -> Result<(Access, JobFil
 /// Returns an error if there is no such job, if the job is over, if several jobs match, or if a home
 /// cannot be read.
 pub async fn read(options: &NodeOptions, prefix: &str) -> Result<(Storage, JobFiles), Unavailable> {
-    let JobRecord { summary: JobSummary { job: id, .. }, home, .. } =
-        unfinished(options, prefix).await?;
+    let (JobSnapshot { job: id, .. }, home) = unfinished(options, prefix).await?;
     let home = Storage::InUse(home);
     let files = home.job(id)?.ok_or_else(|| finished(id))?;
     Ok((home, files))
@@ -148,15 +148,19 @@ pub fn finished(job: JobId) -> Fail {
     Fail::new(message, "`essaim jobs` lists the remaining jobs")
 }
 
-/// Finds the unfinished job whose identifier begins with `prefix`.
-async fn unfinished(options: &NodeOptions, prefix: &str) -> Result<JobRecord, Unavailable> {
+/// Finds the unfinished job whose identifier begins with `prefix`, and its home.
+async fn unfinished(
+    options: &NodeOptions,
+    prefix: &str,
+) -> Result<(JobSnapshot, PathBuf), Unavailable> {
     let prefix = job_prefix(prefix)?;
-    let Catalog { jobs, silences } = Catalog::read(&options.homes()?, &prefix).await?;
-    if jobs.get(1).is_some_and(|job| job.is_stored) {
+    let Catalog { jobs, silences } =
+        Catalog::read(&options.homes()?, &prefix, Detail::Counts).await?;
+    if jobs.get(1).is_some_and(|(job, _)| job.is_stored()) {
         return Err(ambiguous(&prefix).into());
     }
     match (jobs.into_iter().next(), silences.into_iter().next()) {
-        (Some(JobRecord { is_stored: false, outcome: Some(outcome), home, .. }), _) => {
+        (Some((JobSnapshot { stage: JobStage::Ended, outcome: Some(outcome), .. }, home)), _) => {
             Err(Unavailable::Ended(Box::new(EndedJob { home, outcome })))
         }
         (Some(job), _) => Ok(job),

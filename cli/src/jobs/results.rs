@@ -48,7 +48,7 @@ pub async fn print_ended(
     let job = JobId::parse(&outcome.job).map(|job| home.job(job)).transpose()?.flatten();
     let gone = match outcome.cause() {
         _ if is_unfolded => "",
-        Cause::Done => "; its outputs were printed or saved then, and essaim keeps no copy here",
+        Cause::Done => "; its outputs were printed or saved then, and essaim's copy is deleted",
         _ => "; its outputs are not on this machine",
     };
     let job = match job {

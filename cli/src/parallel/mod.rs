@@ -8,6 +8,7 @@ mod attempt;
 mod blocks;
 mod csv;
 mod detached;
+mod failures;
 mod groups;
 mod hosts;
 mod job_log;
@@ -209,10 +210,7 @@ fn run(line: &Line) -> Result<u8, Fail> {
         timeout: options.timeout,
         is_direct: grouping == Grouping::Nothing,
     };
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(Fail::no_thread)?;
+    let runtime = crate::exec::this_thread()?;
     let jobs = read_ahead(jobs).map_err(Fail::no_thread)?;
     let status =
         runtime.block_on(Schedule::new(&plan, &local, &remote, reports).run(jobs, is_done));

@@ -53,7 +53,7 @@ impl<'a> Remote<'a> {
         let paths = NativeArgs { scratch, ..NativeArgs::default() };
         Ok((
             global.node_options(),
-            Machines { global: global.typed, own, hosts, paths, are_native: true },
+            Machines { global: global.typed, own, hosts, paths, are_native: true, is_build: false },
         ))
     }
 

@@ -16,6 +16,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
 use super::attempt::{Attempt, Ending, Outcome, Times};
+use super::failures::Failures;
 use super::job_log::{self, JobLog};
 use super::jobs::Job;
 use super::local::Local;
@@ -70,6 +71,8 @@ pub struct Schedule<'a> {
     /// Numbers of the slots that have been used, and are free.
     free_slots: BTreeSet<usize>,
     next_start: Instant,
+    /// Failed jobs that no message has named yet.
+    failures: Failures,
     /// Numbers of the jobs that have ended and are not printed, by their positions, each with its line for the log.
     unprinted: HashMap<u64, (u64, Option<Line>)>,
 }
@@ -93,6 +96,7 @@ impl<'a> Schedule<'a> {
             has_hung_up: false,
             free_slots: BTreeSet::new(),
             next_start: Instant::now(),
+            failures: Failures::default(),
             unprinted: HashMap::new(),
         }
     }
@@ -120,6 +124,7 @@ impl<'a> Schedule<'a> {
             let has_more = self.starts_jobs() && (input_end.is_none() || !self.waiting.is_empty());
             if is_at_once || !has_more && self.running.is_empty() {
                 self.remote.others.report_drops();
+                self.failures.report(*console);
                 return input_end.unwrap_or(Ok(())).map(|()| self.reports.tally.status());
             }
             let wants_job =
@@ -332,6 +337,7 @@ impl<'a> Schedule<'a> {
             Some(Counted::Failed) => self.tell(attempt, "has failed"),
             Some(Counted::Succeeded) => self.tell(attempt, "has succeeded"),
             Some(Counted::Ended) => self.tell(attempt, "has ended"),
+            None if status != 0 => self.failures.add(job, outcome.ending),
             None => {}
         }
         Ok(())

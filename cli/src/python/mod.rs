@@ -66,19 +66,23 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
     let settings = settings(&options.swarm_with(&hosts))?;
     let listener = Listener::bind_if_wanted(&serve.http).await?;
     let is_alone = options.native.is_some() && hosts.is_empty() && !options.swarm.is_private();
-    let may_share = listener.is_none() && hosts.is_empty() && serve.invite.terms().is_none();
-    let (service, options) =
-        match if may_share { options.running_for_jobs(console, machine, 0).await } else { None } {
-            Some(service) => (service, options.clone()),
-            None if may_share && options.is_offline() && machine.cpus == 0 => {
-                return Err(node::no_cores());
-            }
-            None => {
-                let home = options.open_home()?;
-                let options = options.for_jobs(&home, &hosts)?;
-                (options.embed(console, home, machine).await?, options)
-            }
-        };
+    let needs = [
+        ("ssh", !hosts.is_empty()),
+        ("--http", listener.is_some()),
+        ("--invite", serve.invite.terms().is_some()),
+    ];
+    let needs = needs.into_iter().find_map(|(option, is_given)| is_given.then_some(option));
+    let (service, options) = match options.running_for_jobs(console, machine, 0, needs).await {
+        Some(service) => (service, options.clone()),
+        None if needs.is_none() && options.is_offline() && machine.cpus == 0 => {
+            return Err(node::no_cores());
+        }
+        None => {
+            let home = options.open_home()?;
+            let options = options.for_jobs(&home, &hosts)?;
+            (options.embed(console, home, machine).await?, options)
+        }
+    };
     let options = &options;
     node::add_hosts(console, &service, hosts, Vec::new()).await?;
     let page = http::show(console, listener, &service, options, Owner::Command).await?;
@@ -138,8 +142,7 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
 /// Tells the client if all its hosts have failed. Each has had a line of its own by then.
 async fn tell_if_hosts_fail(service: Service, client: Client) {
     if service.have_hosts_failed().await {
-        let message = "essaim has started on no host, so the calls run without them";
-        let warning = Diagnostic::new(message, "see the messages about the hosts");
+        let warning = Diagnostic::new("no host works, so the calls run without any", "");
         block_in_place(|| client.send("warning", 0, json!(warning), &[]));
     }
 }

@@ -71,17 +71,21 @@ pub async fn run(
     }
     let earlier = earlier::home(options, &command);
     // A detached job must survive this machine, and the copies of a chunk need several nodes.
-    let may_share = earlier.is_none()
-        && on_start.is_none()
-        && !detach
-        && copies == 1
-        && hosts.is_empty()
-        && !is_repeated;
-    let running = match may_share {
-        true => options.running_for_jobs(console, machine, limits.memory_bytes).await,
-        false => None,
+    let needs = [
+        ("-S", !hosts.is_empty()),
+        ("--detach", detach),
+        ("--copies", copies > 1),
+        ("--http", on_start.is_some()),
+        ("--repeat", is_repeated),
+    ];
+    let needs = needs.into_iter().find_map(|(option, is_given)| is_given.then_some(option));
+    let mut running = match earlier {
+        None => options.running_for_jobs(console, machine, limits.memory_bytes, needs).await,
+        Some(_) => None,
     };
-    let running = running.filter(|service| service.invites() || invite.is_none());
+    if let Some(service) = running.take_if(|service| invite.is_some() && !service.invites()) {
+        node::Misfit::Needs("--invite").report(console, service.about());
+    }
     let is_alone = hosts.is_empty() && !options.swarm.is_private();
     // A native job has checks of its own, and a page or a running node can still invite volunteers.
     let may_invite = invite.is_some() || on_start.is_some() || running.is_some();

@@ -49,6 +49,8 @@ pub struct Build<'a> {
     programs: HashMap<u32, Program>,
     /// Processes that are held, the oldest first.
     waiting: VecDeque<u32>,
+    /// Highest number of programs so far that have had a core, or have waited for one, at the same time.
+    most_demand: usize,
     /// Number of this machine's cores for slow programs.
     cores: usize,
     /// Number of the cores of other machines, unless there will be none.
@@ -90,6 +92,7 @@ impl<'a> Build<'a> {
             explained: HashSet::new(),
             programs: HashMap::new(),
             waiting: VecDeque::new(),
+            most_demand: 0,
             cores,
             slots: has_others.then_some(0),
             refused: None,

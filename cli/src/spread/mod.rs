@@ -25,7 +25,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use self::build::Build;
 use crate::args::{self, step_options};
 use crate::console::Console;
-use crate::exec::OWN_FAILURE;
+use crate::exec::{OWN_FAILURE, this_thread};
 use crate::fail::Fail;
 use crate::interrupts::Interrupts;
 use crate::node::NodeOptions;
@@ -46,8 +46,7 @@ pub fn main(
     checked: Result<(), Fail>,
 ) -> ExitCode {
     // Only the thread that has begun to trace a process can let it go on.
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Fail::no_thread);
+    let runtime = this_thread();
     let prepared = checked.and_then(|()| Ok((runtime?, prepare(console, options, global, args)?)));
     match prepared {
         Ok((runtime, (cores, others))) => {
@@ -65,6 +64,7 @@ fn prepare(
     args: &args::Spread,
 ) -> Result<(u16, Option<(StepNode, Steps)>), Fail> {
     let mut machines = Machines::of(console, &global.typed, &args.machine, true)?;
+    machines.is_build = true;
     let cores = machines.own.cpus;
     if machines.hosts.is_empty() && !options.swarm.is_private() {
         let hint = "name hosts with -S, or connect your machines with `essaim pair`";
@@ -97,7 +97,14 @@ fn refuse(console: Console, program: &str, error: &io::Error) -> u8 {
             "send only the compilers, as in `make -j 32 CC='essaim exec -n -S n1,n2 -- cc'`",
             OWN_FAILURE,
         ),
-        ErrorKind::NotFound => (format!("there is no command `{program}`"), "check its name", 127),
+        ErrorKind::NotFound => {
+            let hint = match program.split_whitespace().collect::<Vec<_>>()[..] {
+                [first, ..] if first.contains('=') => "write the variable before `essaim`",
+                [_, _, ..] => "leave out the quotes, or write `sh -c` before a line of the shell",
+                _ => "check its name",
+            };
+            (format!("there is no command `{program}`"), hint, 127)
+        }
         _ => (format!("cannot start `{program}`: {error}"), "check that it is executable", 126),
     };
     let _ = console.report_error(&Fail::new(message, hint));

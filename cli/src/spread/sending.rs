@@ -13,6 +13,7 @@ use essaim_jobs::{FailureKind, decode, printable_line};
 use essaim_os::native::{Channel, Heritage, OpenFile, Replay};
 use essaim_run::{SeriesEnd, SeriesProcess, SeriesStep};
 use essaim_store::SealedOutput;
+use essaim_view::survey::job_server_files;
 use futures::future::{AbortRegistration, Abortable, Aborted};
 
 use crate::fail::Fail;
@@ -42,16 +43,8 @@ fn variable<'a>(heritage: &'a Heritage, name: &str) -> Option<&'a OsStr> {
     heritage.variables.iter().find(|(other, _)| other == name).map(|(_, value)| &**value)
 }
 
-/// True if an open file is an end of the pipe of make's or cargo's job server.
-fn is_job_server(heritage: &Heritage, file: &OpenFile) -> bool {
-    let flags = ["MAKEFLAGS", "CARGO_MAKEFLAGS"].map(|name| variable(heritage, name)?.to_str());
-    let options = flags.into_iter().flatten().flat_map(|flags| flags.split(' '));
-    let values = options.filter_map(|word| word.strip_prefix("--jobserver-")?.split_once('='));
-    values.flat_map(|(_, ends)| ends.split(',')).any(|end| end.parse() == Ok(file.number))
-}
-
 /// True if an open file is the log of ctest, which that forgets to close for its tests.
-fn is_leaked(file: &OpenFile) -> bool {
+fn is_log_of_ctest(file: &OpenFile) -> bool {
     matches!(&file.channel, Channel::File(Some(path), _) if path.ends_with("Temporary/LastTest.log.tmp"))
 }
 
@@ -70,12 +63,14 @@ fn text(word: &OsStr) -> Result<String, Obstacle> {
 
 impl Order {
     /// Describes the step for a process of a build whose command has inherited `usual`. A compiler reads only the files that it
-    /// is told to, and does not depend on its parent.
+    /// is told to, and does not depend on its parent. A test that ctest itself has started uses none of the further files that
+    /// it has inherited.
     pub fn of(
         words: &[OsString],
         heritage: Heritage,
         usual: &Heritage,
         is_compiler: bool,
+        is_child_of_ctest: bool,
     ) -> Result<Order, Obstacle> {
         let mut arguments = words.iter().map(|word| text(word)).collect::<Result<Vec<_>, _>>()?;
         if !(1..=WORDS).contains(&arguments.len()) || arguments[0].len() > PATH_BYTES {
@@ -90,9 +85,11 @@ impl Order {
         let is_usual = |file: &OpenFile| {
             usual.files.iter().any(|own| (own.number, own.identity) == (file.number, file.identity))
         };
-        let has_further = further
-            .iter()
-            .any(|file| !is_usual(file) && !is_job_server(&heritage, file) && !is_leaked(file));
+        let job_server = job_server_files(&heritage.variables);
+        let is_unused = |file: &OpenFile| {
+            is_usual(file) || job_server.contains(&file.number) || is_log_of_ctest(file)
+        };
+        let has_further = !is_child_of_ctest && !further.iter().all(is_unused);
         let names_own =
             arguments.iter().any(|word| OWN_FILES.iter().any(|part| word.contains(part)));
         let is_bound =
@@ -101,14 +98,14 @@ impl Order {
             return Err(HAS_OTHER_FILES);
         } else if heritage.confines != usual.confines || is_bound {
             return Err("has other limits, rights or temporary files than the build");
-        } else if heritage.is_in_background && !usual.is_in_background && !is_compiler {
-            return Err("runs in the background");
         }
         let reads_input = !is_compiler
             || arguments.iter().any(|word| word == "-" || word.ends_with("/dev/stdin"));
         let input = match &input.channel {
             _ if !reads_input => None,
             Channel::Empty => None,
+            // ctest passes its terminal on to all tests, which run side by side.
+            Channel::Terminal if further.iter().any(is_log_of_ctest) => None,
             Channel::File(Some(path), offset) => {
                 Some((text(path.as_os_str())?.try_into().map_err(|_| TOO_ODD)?, *offset))
             }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use essaim_base::machine::all_cpus;
 use essaim_jobs::Diagnostic;
-use essaim_service::report::format::{count, duration};
+use essaim_service::report::format::{count, duration, running_time};
 use serde_json::json;
 
 use super::sending::Obstacle;
@@ -104,13 +104,16 @@ impl Summary {
             Diagnostic::new(message, "--always NAME sends a script as a whole")
         } else if most < cores && at_most > took / 3 {
             let message = format!("it ran at most {most} at once, and there are {cores} cores");
-            Diagnostic::new(message, format!("if the command takes -j, give it -j {}", 4 * cores))
+            Diagnostic::new(
+                message,
+                format!("if the command takes -j, give it -j {} or more", 4 * cores),
+            )
         } else if lacking > took / 2 {
             let (name, cpu) = &self.slowest;
             let message = format!(
                 "for {}, too few programs were ready for {cores} cores; the slowest was `{name}` ({})",
                 duration(lacking),
-                duration(*cpu)
+                running_time(*cpu)
             );
             Diagnostic::new(message, "")
         } else {

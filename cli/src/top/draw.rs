@@ -12,7 +12,7 @@ use super::model::{Job, Model};
 use super::text::{eta, known_rate, state};
 use super::view::View;
 use super::{chunk_map, timeline};
-use crate::format::{count, rate, short, size};
+use crate::format::{count, rate, size};
 use crate::peer_label::label_of;
 
 /// Maximum number of jobs listed on the screen.
@@ -124,7 +124,7 @@ fn draw_jobs(frame: &mut Frame<'_>, area: Rect, view: &View) {
         let percent = f64::from(snapshot.sealed) * 100.0 / f64::from(snapshot.chunks.max(1));
         let done = format!("{} of {}", snapshot.sealed, snapshot.chunks);
         Row::new([
-            Cell::new(short(&snapshot.job).to_owned()),
+            Cell::new(snapshot.job.short()),
             Cell::new(snapshot.name.clone()),
             Cell::new(state(job)),
             Cell::new(right(done)),
@@ -163,7 +163,7 @@ fn draw_map(frame: &mut Frame<'_>, area: Rect, job: &Job) {
     frame.render_widget(block, area);
     let [map, legend] =
         Layout::vertical([Constraint::Fill(1), Constraint::Length(1)]).areas(inside);
-    let lines = chunk_map::lines(&job.snapshot.cells, map.width.into(), map.height.into());
+    let lines = chunk_map::lines(&job.snapshot.activity.cells, map.width.into(), map.height.into());
     frame.render_widget(Paragraph::new(lines), map);
     frame.render_widget(chunk_map::legend(), legend);
 }
@@ -171,7 +171,7 @@ fn draw_map(frame: &mut Frame<'_>, area: Rect, job: &Job) {
 /// Returns the width of the column with the names of a job's members.
 fn peer_width(job: &Job) -> u16 {
     let label = |member: &MemberSnapshot| label_of(&member.peer, &member.name).len();
-    let longest = job.snapshot.members.iter().map(label).max().unwrap_or(0);
+    let longest = job.snapshot.activity.members.iter().map(label).max().unwrap_or(0);
     // A coloured square precedes the name, and an asterisk may follow.
     (longest as u16 + 5).max(SHORTEST)
 }
@@ -200,14 +200,16 @@ fn draw_peers(frame: &mut Frame<'_>, area: Rect, model: &Model, job: &Job) {
         if member.alive { row } else { row.style(QUIET) }
     };
     let room = usize::from(area.height).saturating_sub(2);
-    let hidden = job.snapshot.members.len().saturating_sub(room) + job.snapshot.more;
+    let hidden =
+        job.snapshot.activity.members.len().saturating_sub(room) + job.snapshot.activity.more;
     let more = if hidden > 0 { format!(", {hidden} more") } else { String::new() };
     let head = ["CORES", "RUN", "HOLD", "DONE", "RATE"].map(right);
     let names = peer_width(job).min(area.width.saturating_sub(COUNTS)).max(SHORTEST);
     let widths = [names, 5, 3, 7, 7, 7].map(Constraint::Length);
-    let table = Table::new(job.snapshot.members.iter().enumerate().take(room).map(row), widths)
-        .header(Row::new([Line::from("   MACHINE")].into_iter().chain(head)).style(HEAD))
-        .block(part(format!(" machines, * here{more} ")));
+    let table =
+        Table::new(job.snapshot.activity.members.iter().enumerate().take(room).map(row), widths)
+            .header(Row::new([Line::from("   MACHINE")].into_iter().chain(head)).style(HEAD))
+            .block(part(format!(" machines, * here{more} ")));
     frame.render_widget(table, area);
 }
 
@@ -220,7 +222,7 @@ fn draw_rates(frame: &mut Frame<'_>, area: Rect, job: &Job) {
     let from = job.rates.len().saturating_sub(bars.width.into());
     let data: Vec<u64> = job.rates[from..].iter().map(|rate| (rate * RATE_STEPS) as u64).collect();
     frame.render_widget(Sparkline::default().data(&data).green(), bars);
-    let traffic = &job.snapshot.traffic;
+    let traffic = &job.snapshot.activity.traffic;
     let all = size(traffic.bytes_in + traffic.bytes_out);
     let text = format!("messages {}/s ({all})", size(job.bytes_rate as u64));
     frame.render_widget(Line::from(text).style(HEAD), wire);
@@ -251,7 +253,10 @@ fn draw_help(frame: &mut Frame<'_>) {
 
 #[cfg(test)]
 mod tests {
-    use essaim_node::{CellSnapshot, JobSnapshot, Snapshot, Traffic};
+    use std::time::Duration;
+
+    use essaim_jobs::JobId;
+    use essaim_node::{CellSnapshot, JobActivity, JobSnapshot, Snapshot, Traffic};
     use ratatui::Terminal;
     use ratatui::backend::TestBackend;
     use ratatui::crossterm::event::KeyCode;
@@ -287,12 +292,7 @@ mod tests {
                 _ => one,
             }
         };
-        let snapshot = JobSnapshot {
-            job: format!("9f8e7d6c{}", "0".repeat(56)),
-            name: "mandelbrot".into(),
-            own: true,
-            chunks: 256,
-            sealed: 100,
+        let activity = JobActivity {
             seconds: 20,
             traffic: Traffic { bytes_in: 30_000, bytes_out: 12_000, ..Traffic::default() },
             members: vec![
@@ -301,6 +301,15 @@ mod tests {
                 member("dead", 0, 0, 0),
             ],
             cells: (0..256).map(cell).collect(),
+            ..JobActivity::default()
+        };
+        let snapshot = JobSnapshot {
+            job: JobId::parse(&format!("9f8e7d6c{}", "0".repeat(56))).unwrap(),
+            name: "mandelbrot".into(),
+            own: true,
+            chunks: 256,
+            sealed: 100,
+            activity: activity.clone(),
             ..JobSnapshot::default()
         };
         let rates = (0..60).map(|n| f64::from(n % 7)).collect();
@@ -312,10 +321,10 @@ mod tests {
             rates,
         };
         let other = JobSnapshot {
-            job: "ab".repeat(32),
+            job: JobId([0xab; 32]),
             name: "a name that is too long for its column by far".into(),
             own: false,
-            away: true,
+            activity: JobActivity { forgotten_in: Some(Duration::from_secs(60)), ..activity },
             ..snapshot
         };
         let other = Job { snapshot: other, ..Job::default() };
@@ -360,8 +369,8 @@ mod tests {
     #[test]
     fn a_named_peer_has_its_name_beside_its_identifier() {
         let mut model = model();
-        model.jobs[0].snapshot.members[1].name = "lab-3.north".into();
-        model.jobs[0].snapshot.members[2].name = "x".repeat(32);
+        model.jobs[0].snapshot.activity.members[1].name = "lab-3.north".into();
+        model.jobs[0].snapshot.activity.members[2].name = "x".repeat(32);
         let narrow = drawn(&View::new(model.clone()), 80, 24);
         assert!(narrow.contains("■ 3c4d0000@lab-3.north "), "{narrow}");
         let cut = format!("■ dead0000@{} ", "x".repeat(14));

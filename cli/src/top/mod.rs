@@ -12,6 +12,7 @@ use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use essaim_node::{Detail, JobQuery, JobScope};
 use essaim_service::Service;
 use essaim_service::control;
 use futures::future::join_all;
@@ -136,7 +137,8 @@ async fn observe(options: &NodeOptions) -> Vec<Observation> {
 /// Requests the state of the node whose home folder is `home`. Returns `None` if no node runs
 /// there.
 async fn ask(home: PathBuf) -> Option<Observation> {
-    match timeout(ANSWER_TIMEOUT, control::snapshot(&home)).await {
+    let query = JobQuery::all(JobScope::Running, Detail::Overview);
+    match timeout(ANSWER_TIMEOUT, control::snapshot(&home, query)).await {
         Ok(Ok(None)) => None,
         Ok(Ok(Some(snapshot))) => {
             let steps = control::timeline(&home).await;

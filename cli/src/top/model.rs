@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use essaim_jobs::JobId;
 use essaim_node::{JobSnapshot, Snapshot, Timeline};
 use serde::{Serialize, Serializer};
+use serde_json::json;
 
 use crate::rate::Rate;
 
@@ -42,7 +44,7 @@ pub struct Node {
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Job {
     /// State of the job.
-    #[serde(flatten)]
+    #[serde(flatten, serialize_with = "job_fields")]
     pub snapshot: JobSnapshot,
     /// Number of chunks finished per second, averaged over five seconds, or longer if they are
     /// few. Zero while too few have been seen to end.
@@ -66,6 +68,25 @@ pub struct Model {
     /// Home folders of the nodes that do not answer.
     #[serde(rename = "deaf", serialize_with = "paths")]
     pub no_answer: Vec<PathBuf>,
+}
+
+/// Serializes the fields of a job that `essaim top --json` prints.
+fn job_fields<S: Serializer>(job: &JobSnapshot, to: S) -> Result<S::Ok, S::Error> {
+    let activity = &job.activity;
+    let fields = json!({
+        "job": job.job.to_string(),
+        "name": job.name,
+        "own": job.own,
+        "away": activity.forgotten_in.is_some(),
+        "chunks": job.chunks,
+        "sealed": job.sealed,
+        "seconds": activity.seconds,
+        "traffic": activity.traffic,
+        "members": activity.members,
+        "more": activity.more,
+        "cells": activity.cells,
+    });
+    fields.serialize(to)
 }
 
 /// Serializes a path as text. Bytes that are not UTF-8 are replaced.
@@ -96,7 +117,7 @@ struct Meters {
 /// Earlier observations of each job, for computing rates.
 #[derive(Debug, Default)]
 pub struct History {
-    meters: BTreeMap<String, Meters>,
+    meters: BTreeMap<JobId, Meters>,
 }
 
 impl History {
@@ -104,7 +125,7 @@ impl History {
     /// the observations.
     pub fn update(&mut self, at: Duration, observations: Vec<Observation>) -> Model {
         let mut model = Model::default();
-        let mut jobs: BTreeMap<String, JobSnapshot> = BTreeMap::new();
+        let mut jobs: BTreeMap<JobId, JobSnapshot> = BTreeMap::new();
         let mut fresh = Vec::new();
         for observation in observations {
             let mut node = match observation {
@@ -116,17 +137,18 @@ impl History {
             };
             for job in std::mem::take(&mut node.snapshot.jobs) {
                 // A node knows its own cores and running chunks better than its peers do.
-                let me = job.members.iter().find(|member| member.peer == node.snapshot.peer);
-                fresh.extend(me.map(|me| (job.job.clone(), me.clone())));
+                let me =
+                    job.activity.members.iter().find(|member| member.peer == node.snapshot.peer);
+                fresh.extend(me.map(|me| (job.job, me.clone())));
                 let knows = |job: &JobSnapshot| (job.own, job.sealed);
                 if jobs.get(&job.job).is_none_or(|other| knows(&job) > knows(other)) {
-                    jobs.insert(job.job.clone(), job);
+                    jobs.insert(job.job, job);
                 }
             }
             model.nodes.push(node);
         }
         for (job, me) in fresh {
-            let members = jobs.get_mut(&job).into_iter().flat_map(|job| &mut job.members);
+            let members = jobs.get_mut(&job).into_iter().flat_map(|job| &mut job.activity.members);
             for member in members.filter(|member| member.peer == me.peer) {
                 member.cores = me.cores;
                 member.running = me.running;
@@ -142,9 +164,9 @@ impl History {
     /// Adds an observation of a job, and returns the job with its rates.
     fn add(&mut self, at: Duration, mut snapshot: JobSnapshot) -> Job {
         let Meters { chunks, bytes, by, first, latest, history } =
-            self.meters.entry(snapshot.job.clone()).or_default();
+            self.meters.entry(snapshot.job).or_default();
         let sealed = snapshot.sealed;
-        let traffic = snapshot.traffic;
+        let traffic = snapshot.activity.traffic;
         chunks.observe(at, sealed.into());
         bytes.observe(at, traffic.bytes_in + traffic.bytes_out);
         if let Some((then, before)) = latest.replace((at, sealed)).filter(|(then, _)| *then < at) {
@@ -152,10 +174,11 @@ impl History {
             history.drain(..history.len().saturating_sub(OBSERVATIONS));
         }
         // One chunk per core may have begun at any time before.
-        let cores: u32 = snapshot.members.iter().map(|member| u32::from(member.cores)).sum();
+        let cores: u32 =
+            snapshot.activity.members.iter().map(|member| u32::from(member.cores)).sum();
         let is_known = sealed.saturating_sub(*first.get_or_insert(sealed)) > 2 * cores;
-        by.retain(|peer, _| snapshot.members.iter().any(|member| member.peer == *peer));
-        for member in &mut snapshot.members {
+        by.retain(|peer, _| snapshot.activity.members.iter().any(|member| member.peer == *peer));
+        for member in &mut snapshot.activity.members {
             let Some(sealed) = member.sealed else { continue };
             let meter = by.entry(member.peer.clone()).or_default();
             meter.observe(at, sealed.into());
@@ -173,13 +196,12 @@ impl History {
 
 #[cfg(test)]
 mod tests {
-    use essaim_node::MemberSnapshot;
+    use essaim_node::{JobActivity, MemberSnapshot};
 
     use super::*;
 
     fn observation(node: &str, own: bool, sealed: u32) -> Observation {
-        let job =
-            JobSnapshot { job: "j".into(), own, sealed, chunks: 100, ..JobSnapshot::default() };
+        let job = JobSnapshot { own, sealed, chunks: 100, ..JobSnapshot::default() };
         let snapshot = Snapshot { peer: node.into(), jobs: vec![job], ..Snapshot::default() };
         Observation::Node(Box::new(Node { home: node.into(), snapshot, lends: true, steps: None }))
     }
@@ -202,6 +224,18 @@ mod tests {
     }
 
     #[test]
+    fn the_json_of_a_job_has_only_the_documented_fields() {
+        let traffic = json!({ "messages_out": 0, "bytes_out": 0, "messages_in": 0, "bytes_in": 0 });
+        let documented = json!({
+            "job": "00".repeat(32), "name": "", "own": true, "away": false, "chunks": 100, "sealed": 7,
+            "seconds": 0, "traffic": traffic, "members": [], "more": 0, "cells": [], "rate": 0.0,
+            "bytes_rate": 0.0, "eta_seconds": null,
+        });
+        let model = History::default().update(Duration::ZERO, vec![observation("a", true, 7)]);
+        assert_eq!(json!(model)["jobs"], json!([documented]));
+    }
+
+    #[test]
     fn a_node_reports_its_own_load_and_the_author_its_rate() {
         let member = |running, sealed| MemberSnapshot {
             peer: "a".into(),
@@ -211,7 +245,7 @@ mod tests {
         };
         let with = |observation: Observation, member| match observation {
             Observation::Node(mut node) => {
-                node.snapshot.jobs[0].members = vec![member];
+                node.snapshot.jobs[0].activity.members = vec![member];
                 Observation::Node(node)
             }
             other => other,
@@ -222,7 +256,10 @@ mod tests {
                 with(observation("a", false, 0), member(3, None)),
                 with(observation("b", true, sealed), member(1, Some(sealed))),
             ];
-            history.update(Duration::from_secs(seconds), observations).jobs[0].snapshot.members[0]
+            history.update(Duration::from_secs(seconds), observations).jobs[0]
+                .snapshot
+                .activity
+                .members[0]
                 .clone()
         };
         at(0, 10);
@@ -237,7 +274,8 @@ mod tests {
             let members = vec![MemberSnapshot { cores: 1, ..MemberSnapshot::default() }];
             // A chunk takes ten seconds, and the first one ends a second after the first look.
             let sealed = seconds.div_ceil(10);
-            let job = JobSnapshot { sealed, chunks: 100, members, ..JobSnapshot::default() };
+            let activity = JobActivity { members, ..JobActivity::default() };
+            let job = JobSnapshot { sealed, chunks: 100, activity, ..JobSnapshot::default() };
             let job = history.add(Duration::from_secs(seconds.into()), job);
             (job.rate, job.eta_seconds)
         };

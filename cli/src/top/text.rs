@@ -7,7 +7,7 @@ use essaim_node::MemberSnapshot;
 
 use super::model::{Job, Model, Node};
 use super::{chunk_map, timeline};
-use crate::format::{count, duration, rate, short};
+use crate::format::{count, duration, rate};
 use crate::peer_label::label_of;
 
 /// Width of a timeline, in characters.
@@ -53,20 +53,20 @@ fn of_job(job: &Job) -> Vec<String> {
     let chunks = count(snapshot.chunks.into(), "chunk");
     let rate = known_rate(job).map_or_else(String::new, |rate| format!("{rate} per second, "));
     let progress = format!("{here} of {chunks}, {rate}{}", eta(job));
-    let id = short(&snapshot.job);
+    let id = snapshot.job.short();
     let name = &snapshot.name;
     let mut lines = vec![format!("job  {id}  {name}  {}: {progress}", state(job))];
     lines.extend(
-        chunk_map::lines(&snapshot.cells, MAP_WIDTH, MAP_HEIGHT)
+        chunk_map::lines(&snapshot.activity.cells, MAP_WIDTH, MAP_HEIGHT)
             .iter()
             .map(|line| format!("  {line}")),
     );
-    for member in &snapshot.members {
+    for member in &snapshot.activity.members {
         let peer = label_of(&member.peer, &member.name);
         lines.push(format!("  machine {peer}  {}", of_member(member)));
     }
-    if snapshot.more > 0 {
-        lines.push(format!("  and {}", count(snapshot.more as u64, "more machine")));
+    if snapshot.activity.more > 0 {
+        lines.push(format!("  and {}", count(snapshot.activity.more as u64, "more machine")));
     }
     lines
 }
@@ -87,7 +87,8 @@ fn of_member(member: &MemberSnapshot) -> String {
 
 /// Describes the author of a job: this user, another user, or a user who is offline.
 pub fn state(job: &Job) -> &'static str {
-    match (job.snapshot.own, job.snapshot.away) {
+    let is_away = job.snapshot.activity.forgotten_in.is_some();
+    match (job.snapshot.own, is_away) {
         (true, _) => "yours",
         (false, false) => "another's",
         (false, true) => "author away",

@@ -1,5 +1,6 @@
 //! State of the screen of `essaim top`, and the keys that change it.
 
+use essaim_jobs::JobId;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
 use super::model::{Job, Model};
@@ -9,7 +10,7 @@ use super::model::{Job, Model};
 pub struct View {
     pub model: Model,
     /// Identifier of the selected job; `None` selects the first job.
-    selected: Option<String>,
+    selected: Option<JobId>,
     /// True if the help window is open.
     pub help: bool,
 }
@@ -21,7 +22,7 @@ impl View {
 
     /// Returns the position of the selected job in the list.
     pub fn position(&self) -> usize {
-        let is_selected = |job: &Job| self.selected.as_ref() == Some(&job.snapshot.job);
+        let is_selected = |job: &Job| self.selected == Some(job.snapshot.job);
         self.model.jobs.iter().position(is_selected).unwrap_or(0)
     }
 
@@ -51,7 +52,7 @@ impl View {
     /// Selects the job at `position`, if there is one.
     fn select(&mut self, position: usize) {
         if let Some(job) = self.model.jobs.get(position) {
-            self.selected = Some(job.snapshot.job.clone());
+            self.selected = Some(job.snapshot.job);
         }
     }
 }
@@ -64,7 +65,7 @@ mod tests {
 
     fn jobs(names: &[&str]) -> Model {
         let job = |name: &&str| Job {
-            snapshot: JobSnapshot { job: (*name).into(), ..Default::default() },
+            snapshot: JobSnapshot { job: JobId([name.as_bytes()[0]; 32]), ..Default::default() },
             ..Job::default()
         };
         Model { jobs: names.iter().map(job).collect(), ..Model::default() }

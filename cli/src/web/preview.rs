@@ -1,13 +1,17 @@
 //! Picture of a job's result that grows with its chunks. A program offers it by a line on standard error, such as
 //! `preview: 640x8+0+120 of 640x360`: its output ends with the pixels of this rectangle (docs/programs.md).
 
+use std::io;
 use std::ops::Range;
 
+use data_encoding::BASE64;
 use essaim_jobs::{IntervalSet, JobId};
-use essaim_store::{Outputs, SealedOutput};
+use essaim_store::{Outputs, PeopleFiles, SealedOutput};
 
 /// Number of chunks without a part of a picture, after which a job counts as one without a preview.
 const PATIENCE: u64 = 4_096;
+/// Name of the file with the identifier of a job, and its [`Preview::bytes`] in Base64.
+const FILE: &str = "preview";
 
 /// Part of a picture, in pixels.
 #[derive(Debug, PartialEq, Eq)]
@@ -49,6 +53,23 @@ pub struct Preview {
 impl Preview {
     pub fn new(job: JobId, side: u64) -> Preview {
         Preview { job, side, seen: IntervalSet::new(), whole: None, bytes: Vec::new() }
+    }
+
+    /// Replaces the saved preview, unless this one is empty. Blocks.
+    pub fn write(&self, files: &PeopleFiles) -> io::Result<()> {
+        if self.bytes.is_empty() {
+            return Ok(());
+        }
+        files.write(FILE, &(self.job.to_string(), BASE64.encode(&self.bytes)))
+    }
+
+    /// Returns the bytes of the saved preview, if it is that of `job`. Blocks.
+    pub fn saved_bytes(files: &PeopleFiles, job: JobId) -> Option<Vec<u8>> {
+        let (its, bytes): (String, String) = files.read(FILE).ok()?;
+        if its != job.to_string() {
+            return None;
+        }
+        BASE64.decode(bytes.as_bytes()).ok()
     }
 
     /// Returns the width and the height in pixels, which are 0 if there is no picture.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coordinator_free::message::{Heartbeat, MESSAGE_BYTES, Record};
-use coordinator_free::{Input, Load, Member, Message, Notice, Output, Reason, Supply};
+use coordinator_free::{Input, Load, Member, Message, Notice, Output, Reason};
 use essaim_jobs::{
     BlobRef, ChunkIndex, ChunkSet, FailureKind, FailureNote, Leaf, Signed, decode, encode,
 };
@@ -123,10 +123,8 @@ impl World {
             Event::Transfers => self.transfers_arrive(),
             Event::Tab { life, .. } if life != self.nodes[0].starts || !self.is_author_here() => {}
             Event::Tab { tab, chunk, .. } => self.tab_answers(tab, chunk),
-            Event::Place => self.tend_steps(),
         }
-        self.audit_tabs();
-        self.place_steps();
+        self.advance_tabs();
     }
 
     fn is_author_here(&self) -> bool {
@@ -207,7 +205,7 @@ impl World {
                 }
                 let (ignored, mut chunks): (Vec<_>, Vec<_>) =
                     chunks.into_iter().partition(|chunk| self.ignores(number, *chunk));
-                chunks.retain(|chunk| number > 0 || !self.give_to_tab(*chunk));
+                chunks.retain(|chunk| number > 0 || !self.tabs.add(*chunk));
                 self.hog(number, ignored);
                 self.fetch_inputs(number, &chunks);
                 self.nodes[number].waiting.extend(chunks);
@@ -311,15 +309,12 @@ impl World {
                     self.diary.sealed.insert(*chunk, worker);
                     self.diary.sealed_at.push((self.now, *chunk));
                 }
-                if let Notice::Sealed { chunk, .. } | Notice::GivenUp { chunk, .. } = &notice {
-                    self.end_step(*chunk);
-                }
                 if let Notice::GivenUp { chunk, note, .. } = &notice {
                     self.count("given up");
                     // An open job gives up an output that its sample has refuted.
                     let is_refuted = note.kind == FailureKind::Disagreement
                         && self.scenario.counts_wrong
-                        && self.scenario.supply != Supply::Table;
+                        && self.scenario.is_open;
                     if !self.scenario.is_doomed(*chunk) && !is_refuted {
                         self.checks.fail(format!(
                             "chunk {chunk} is given up, but does not fail on every node"
@@ -424,7 +419,6 @@ impl World {
             if let Some(member) = &mut node.member {
                 member.handle(now, Input::Started { chunk });
             }
-            self.start_step(number, chunk);
             let end = self.now + Duration::from_secs_f64(cost);
             self.queue.at(end, Event::Finish { node: number, chunk, run });
         }
@@ -447,10 +441,11 @@ impl World {
         self.ran(number, chunk, began, End::Finished);
         let leaf = self.outcome(number, chunk);
         self.nodes[number].kept.insert(chunk, leaf.clone());
+        let time = self.nodes[number].clock.scaled(self.now - began);
         if number == 0 {
-            self.judge_tab(chunk, &leaf);
+            self.judge_tab(chunk, &leaf, time);
         }
-        let micros = self.nodes[number].clock.scaled(self.now - began).as_micros() as u64;
+        let micros = time.as_micros() as u64;
         self.feed(
             number,
             Input::Finished {
@@ -475,7 +470,7 @@ impl World {
             Nature::Flaky(share) if dice("flaky").chance(share) => {
                 self.count("failed chunk");
                 self.excuses.lost += self.cost(chunk);
-                let lacks_room = self.scenario.supply == Supply::Placed && dice("room").chance(0.5);
+                let lacks_room = self.scenario.has_trusted_steps() && dice("room").chance(0.5);
                 let kind = if lacks_room { FailureKind::DiskFull } else { FailureKind::Worker };
                 Leaf::Failed(FailureNote::new(kind, "flaky", ""))
             }

@@ -76,8 +76,6 @@ pub(crate) enum Event {
         chunk: ChunkIndex,
         life: u64,
     },
-    /// The author's node looks at the steps that wait.
-    Place,
 }
 
 /// Fault or other change in a simulated swarm, such as a crash.

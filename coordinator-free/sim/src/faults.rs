@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use coordinator_free::{Config, Input, Member, Resume, Supply, Tuning};
+use coordinator_free::{Config, Input, Member, Resume, Tuning};
 use essaim_jobs::{AuthorId, BlobId, ChunkIndex, ChunkSet, Keypair, NodeId};
 
 use crate::attack;
@@ -219,14 +219,18 @@ impl World {
                 dispatched: self.scenario.dispatched,
                 // Two honest members stay, so each job must end well after the last fault.
                 lone_result: Duration::from_hours(24),
-                ..Tuning::of(self.scenario.supply)
+                is_needed: self.nodes[0]
+                    .member
+                    .as_ref()
+                    .is_some_and(|author| author.invitation().needed > 0),
+                ..if self.scenario.is_open { Tuning::open() } else { Tuning::default() }
             },
         };
         if self.scenario.is_native {
             config.tuning.duplicators = 0;
             config.tuning.author_silence = Duration::from_hours(24);
         }
-        if self.scenario.supply != Supply::Table {
+        if self.scenario.is_open {
             config.bears = u32::MAX;
         } else if number == 0 {
             let chunks = (0..self.scenario.chunks).map(ChunkIndex);
@@ -242,7 +246,7 @@ impl World {
         );
         hints.into_iter().for_each(|(holder, chunks)| member.add_holder(holder, chunks));
         // A member that is gone may return at any time.
-        member.expect_member(self.scenario.supply == Supply::Placed);
+        member.expect_member(self.scenario.has_trusted_steps());
         node.ended = None;
         node.leaving = false;
         self.checks.begins(number);
@@ -252,11 +256,10 @@ impl World {
             self.queue.at(at, Event::Up { at: number, peer: other });
             self.queue.at(at, Event::Up { at: other, peer: number });
         }
-        self.drain(number);
-        if number == 0 && !self.scenario.tabs.is_empty() {
+        if number == 0 {
             self.tabs = Tabs::new(self.scenario.tabs.len(), BlobId::of(&seed).0);
-            self.feed(0, Input::Helpers(self.scenario.tabs.len() as u16));
         }
+        self.drain(number);
     }
 
     /// Returns the final results that the author's node cannot take for its own after a restart. It

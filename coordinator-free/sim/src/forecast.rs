@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use coordinator_free::{Supply, Tuning};
+use coordinator_free::Tuning;
 use essaim_jobs::{ChunkIndex, Trust};
 
 use crate::diary::{End, SimulatedRun};
@@ -321,7 +321,7 @@ impl Profile {
         let mut weather = Weather::fair(self.latency, LINK_SPREAD, MESSAGE_SPREAD);
         weather.bandwidth = self.bandwidth;
         Scenario {
-            supply: Supply::Table,
+            is_open: false,
             kinds: Vec::new(),
             mild: true,
             chunks,

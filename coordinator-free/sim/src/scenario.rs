@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coordinator_free::{GroupSize, Supply, Tuning};
+use coordinator_free::{GroupSize, Tuning};
 use essaim_jobs::{ChunkIndex, Trust};
 
 use crate::event::Fault;
@@ -155,8 +155,8 @@ pub struct Scenario {
     pub mild: bool,
     /// Number of chunks in the job.
     pub chunks: u32,
-    /// Way in which the job gets them. The faults append those of an open job.
-    pub supply: Supply,
+    /// True if the job is open. The faults then append its chunks.
+    pub is_open: bool,
     /// Rule for selecting the results to be checked by another node.
     pub trust: Trust,
     /// Number of different nodes that must return the same result for a chunk. It is 1 if `trust`
@@ -214,7 +214,7 @@ impl Scenario {
             kinds: Vec::new(),
             mild: true,
             chunks: costs.len() as u32,
-            supply: Supply::Table,
+            is_open: false,
             trust,
             copies: 1,
             peers,
@@ -248,6 +248,11 @@ impl Scenario {
     #[must_use]
     pub fn is_checked(&self) -> bool {
         self.trust != Trust::Own || self.copies > 1
+    }
+
+    /// True if the chunks are native steps among trusted members.
+    pub(crate) fn has_trusted_steps(&self) -> bool {
+        self.is_open && self.is_native
     }
 
     /// Returns the total initial speed of all nodes, as a multiple of a normal thread's speed.

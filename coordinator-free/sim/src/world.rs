@@ -4,7 +4,7 @@ mod bounds;
 pub(crate) mod converge;
 pub mod newcomers;
 pub(crate) mod schemer;
-pub(crate) mod steps;
+mod steps;
 pub(crate) mod tabs;
 pub mod transfers;
 
@@ -13,7 +13,7 @@ use std::fmt;
 use std::time::Duration;
 
 use coordinator_free::message::{Close, MESSAGE_BYTES};
-use coordinator_free::{Bound, Member, Message, Reason, Supply, Tuning};
+use coordinator_free::{Bound, Member, Message, Reason, Tuning};
 use essaim_jobs::{
     ChunkIndex, JobId, Keypair, Leaf, NodeId, SignatureCache, Signed, decode, encode,
 };
@@ -23,7 +23,6 @@ use self::bounds::{Downloads, Excuses};
 use self::converge::{Orphans, Said};
 use self::newcomers::Idle;
 use self::schemer::Schemers;
-use self::steps::Steps;
 use self::tabs::Tabs;
 use self::transfers::Transfers;
 use crate::checks::Checks;
@@ -199,7 +198,8 @@ pub struct World {
     /// Number of checks that each peer has passed in earlier jobs of the author.
     pub(crate) history: u32,
     pub(crate) tabs: Tabs,
-    pub(crate) steps: Steps,
+    /// Number of the chunks that were appended to an open job.
+    pub(crate) appended: u32,
     /// Evidence that the author had at the end of the job.
     pub(crate) bound: Bound,
 }
@@ -278,7 +278,7 @@ impl World {
             transfers: None,
             history: 0,
             tabs: Tabs::new(0, [0; 32]),
-            steps: Steps::default(),
+            appended: 0,
             bound: Bound::default(),
         }
     }
@@ -348,10 +348,10 @@ impl World {
         let (makespan, reason) =
             self.makespan.ok_or_else(|| format!("no events are left: {}", self.state()))?;
         self.checks.end(reason);
-        match self.scenario.supply {
+        match self.scenario.is_open {
             _ if reason != Reason::Done => {}
-            Supply::Table => self.checks.bound(&self.bound, self.scenario.wrong_below),
-            _ => self.checks.bound_of_steps(self.scenario.wrong_below),
+            false => self.checks.bound(&self.bound, self.scenario.wrong_below),
+            true => self.checks.bound_of_steps(self.scenario.wrong_below),
         }
         if let Some(violation) = self.checks.violation.take() {
             return Err(violation.into());

@@ -12,7 +12,6 @@ use std::time::Duration;
 use essaim_jobs::{ChunkIndex, ChunkSet, NodeId};
 
 pub(crate) use pending_grants::{Grant, PendingGrants};
-pub(crate) use split::Stragglers;
 
 use crate::config::Config;
 use crate::intervals;
@@ -65,8 +64,10 @@ pub(crate) struct Chunks {
     may_copy: bool,
     /// True if a chunk counts as started once the worker has it, because that may begin it at any moment.
     pub(crate) are_runs_binding: bool,
-    /// True if this member runs only urgent chunks. The others in its queue wait to be placed.
-    is_placing: bool,
+    /// True if this member runs only urgent chunks. The others in its queue wait for a seat, which may be its own.
+    is_seating: bool,
+    /// True if the chunks are steps, whose mean time says nothing about the next one.
+    are_unlike: bool,
     window_chunks: u32,
 }
 
@@ -95,7 +96,8 @@ impl Chunks {
             window_time: config.tuning.window_time,
             may_copy: config.tuning.has_copies(),
             are_runs_binding: config.tuning.are_runs_binding,
-            is_placing: config.is_placed() && config.author_key.is_some(),
+            is_seating: config.has_unchecked_steps() && config.author_key.is_some(),
+            are_unlike: config.is_open(),
             window_chunks: config.tuning.window_chunks,
         }
     }
@@ -238,6 +240,11 @@ impl Chunks {
         intervals::union([&self.urgent, &self.flight.keys().copied().collect()])
     }
 
+    /// Returns the waiting chunks that this member may give to another one.
+    pub(crate) fn unassigned(&self) -> ChunkSet {
+        self.unstarted().difference(&self.urgent)
+    }
+
     /// Puts a chunk back into the queue, so that this member or another one runs it again.
     pub(crate) fn reopen(&mut self, chunk: ChunkIndex) {
         self.grants.withdraw(&ChunkSet::of(chunk));
@@ -345,8 +352,13 @@ impl Chunks {
     /// grant is pending.
     pub(crate) fn grant_taken(&mut self, by: &NodeId) -> bool {
         let Some(grant) = self.grants.remove(by) else { return false };
-        self.held = self.held.difference(&grant.chunks);
+        self.release(&grant.chunks);
         true
+    }
+
+    /// Gives up chunks that were taken out of the queue for another member.
+    pub(crate) fn release(&mut self, chunks: &ChunkSet) {
+        self.held = self.held.difference(chunks);
     }
 
     /// Puts the chunks of an unacknowledged grant back into the queue, and returns them.

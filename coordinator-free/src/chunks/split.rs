@@ -14,20 +14,10 @@ const SHORT_MICROS: u32 = 100_000;
 /// Maximum number of chunk ranges given to another member at once.
 const GRANT_SPANS: usize = 4_096;
 
-/// Conditions under which another member may run a copy of a running chunk (speculative execution).
-pub(crate) struct Stragglers {
-    /// True if the other member is fast enough to copy any running chunk, not only overdue ones.
-    pub(crate) any: bool,
-    /// Latest start time of a running chunk that counts as taking too long.
-    pub(crate) since: Duration,
-    /// Maximum number of other members running copies of the same chunk.
-    pub(crate) duplicators: u8,
-}
-
 impl Chunks {
     /// True if the chunks are too short to be worth a pause of the worker.
     fn are_short(&self) -> bool {
-        (1..SHORT_MICROS).contains(&self.chunk_micros())
+        !self.are_unlike && (1..SHORT_MICROS).contains(&self.chunk_micros())
     }
 
     /// True if the worker has chunks that must not be copied, and that go to other members unless they have started.
@@ -90,15 +80,16 @@ impl Chunks {
         given
     }
 
-    /// Chooses up to `wanted` running chunks for another member to run as well. Chunks that have
-    /// run for longest come first. An invitation that is long past counts no more. Urgent chunks
-    /// are copies or checks themselves, and are not copied again.
+    /// Chooses up to `wanted` running chunks for another member to run as well, if by the time of its start each
+    /// `is_late`, and has fewer than `duplicators` copies. Chunks that have run for longest come first. An invitation
+    /// that is long past counts no more. Urgent chunks are copies or checks themselves, and are not copied again.
     pub(crate) fn duplicate(
         &mut self,
         now: Duration,
         wanted: u64,
         forbidden: &ChunkSet,
-        stragglers: &Stragglers,
+        duplicators: u8,
+        is_late: impl Fn(Duration) -> bool,
     ) -> ChunkSet {
         let stale =
             Duration::from_secs(5) + 4 * Duration::from_micros(u64::from(self.chunk_micros()));
@@ -111,8 +102,8 @@ impl Chunks {
             if flight.duplicated_at + stale < now {
                 flight.duplicates = 0;
             }
-            let slow = stragglers.any || started <= stragglers.since;
-            let invited = flight.duplicates >= stragglers.duplicators;
+            let slow = is_late(started);
+            let invited = flight.duplicates >= duplicators;
             if slow && !invited && !forbidden.contains(*chunk) && !self.urgent.contains(*chunk) {
                 running.push((started, *chunk));
             }

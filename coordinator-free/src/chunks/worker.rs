@@ -86,7 +86,7 @@ impl Chunks {
         let free = window.saturating_sub(self.flight.len() as u32);
         let urgent = self.urgent.intersection(&self.queue);
         let least = if urgent.is_empty() { (window / 4).max(1) } else { 1 };
-        let waiting = if self.is_placing || self.threads == 0 { &urgent } else { &self.queue };
+        let waiting = if self.is_seating || self.threads == 0 { &urgent } else { &self.queue };
         if window == 0 || waiting.is_empty() || free < least {
             return Vec::new();
         }
@@ -173,6 +173,13 @@ impl Chunks {
         let micros = self.chunk_micros();
         let first = self.flight.values().filter_map(|flight| flight.started).min()?;
         Some((first + Duration::from_micros(micros.into())).max(now))
+    }
+
+    /// Returns the number of running chunks that are expected to end about `now`, give or take `margin`.
+    pub(crate) fn ending(&self, now: Duration, margin: Duration) -> u32 {
+        let time = Duration::from_micros(self.chunk_micros().into());
+        let ends = self.flight.values().filter_map(|flight| Some(flight.started? + time));
+        ends.filter(|end| !time.is_zero() && end.abs_diff(now) < margin).count() as u32
     }
 
     /// Returns the time since the worker received its oldest unfinished chunk.

@@ -260,8 +260,14 @@ impl Member {
             // The author has chunks again: the next request need not wait.
             peer.requests.allow();
             self.stealing.retry(self.ctx.now);
+        } else if self.ctx.config.has_unchecked_steps() {
+            // The author has forgotten that this member waits.
+            self.ctx.peers.entry(from).and_modify(|author| author.requests.allow());
         }
-        self.ctx.send(from, Message::Taken { ask });
+        // Only a grant and a probe of the line wait for an answer.
+        if ask > 0 || chunks.is_empty() {
+            self.ctx.send(from, Message::Taken { ask });
+        }
         self.grant_used(from, chunks);
         let chunks = chunks.difference(self.ctx.ledger.sealed());
         // A result that this member has only kept for another one checks nothing.

@@ -36,8 +36,7 @@ impl Member {
     /// True if this is the author's member, and it moves chunks between the others.
     pub(super) fn is_balancing(&self) -> bool {
         let config = &self.ctx.config;
-        let is_unchecked = !config.are_results_checked() && !config.is_placed();
-        self.ctx.is_author() && self.ctx.is_dispatched() && is_unchecked
+        self.ctx.is_author() && self.ctx.is_supervised() && !config.are_results_checked()
     }
 
     /// Finds work for this node's idle threads and for idle members.
@@ -49,9 +48,11 @@ impl Member {
             return;
         }
         self.balancing.earliest = self.ctx.now + GAP;
-        if self.chunks.queued() == 0 {
+        // The free threads of an open job have got all chunks that they can run.
+        if self.chunks.queued() == 0 || self.ctx.config.is_open() {
             self.take_from_members();
-        } else if self.upload_room() > 0 || self.has_holders() {
+        }
+        if self.chunks.queued() > 0 && (self.upload_room() > 0 || self.has_holders()) {
             // The reason for a refusal may be gone.
             self.serve(|_| true);
         }
@@ -82,20 +83,31 @@ impl Member {
     fn idle_members(&self) -> Vec<(NodeId, Load)> {
         let waiting = self.waiting.keys().filter(|node| self.ctx.holds(node));
         let mut idle: Vec<(NodeId, Load)> = waiting
-            .map(|node| (*node, self.leased_load(node)))
+            .map(|node| (*node, self.seated_load(node)))
             .filter(|(_, load)| load.running < u32::from(load.threads))
             .collect();
         idle.sort_by_key(|(_, load)| (load.chunk_micros == 0, load.chunk_micros));
-        if self.chunks.has_idle_thread() {
-            idle.insert(0, (self.ctx.config.me, self.chunks.load()));
+        let me = self.ctx.config.me;
+        if self.chunks.in_flight() < self.threads_left(&me, self.chunks.threads()).into() {
+            idle.insert(0, (me, self.chunks.load()));
         }
         idle
+    }
+
+    /// Returns the load of a member by its leases, on the threads that other jobs leave.
+    fn seated_load(&self, node: &NodeId) -> Load {
+        let load = self.leased_load(node);
+        let threads = self.threads_left(node, load.threads);
+        let running = load.running.min(threads.into());
+        Load { threads, running, queued: load.queued + load.running - running, ..load }
     }
 
     /// Returns the member with the most chunks that it has not begun, among those that may be asked now. Only this node
     /// (`is_for_here`) takes a chunk whose input is arriving for a free thread, because it has all inputs.
     fn busiest_member(&self, is_for_here: bool) -> Option<NodeId> {
         let verification = &self.author.as_ref()?.verification;
+        // A step that was sent to a free thread stays there.
+        let is_for_here = is_for_here && !self.ctx.config.is_open();
         let may_ask = self.ctx.peers.iter().filter(|(node, peer)| {
             peer.holds()
                 && peer.requests.skip_until <= self.ctx.now
@@ -103,10 +115,11 @@ impl Member {
                 && !verification.is_retrying(node)
         });
         let waiting = may_ask.map(|(node, peer)| {
-            let Load { queued, running, .. } = self.leased_load(node);
+            let Load { queued, running, .. } = self.seated_load(node);
             let arriving = if is_for_here { running.saturating_sub(peer.load.running) } else { 0 };
             // A member that ignores heartbeats keeps the chunks that it has taken in the author's absence.
-            let unleased = if running == 0 { peer.queued(self.ctx.now) } else { 0 };
+            let may_have_more = running == 0 && !self.ctx.config.is_open();
+            let unleased = if may_have_more { peer.queued(self.ctx.now) } else { 0 };
             (queued + arriving + unleased, Reverse(*node))
         });
         waiting.filter(|(chunks, _)| *chunks > 0).max().map(|(_, Reverse(node))| node)
@@ -130,7 +143,7 @@ impl Member {
     /// Compares the latest record of a member with its leases. The member may still hold chunks that were taken back
     /// when it seemed dead. If it has stopped running chunks, it is asked for them.
     pub(super) fn follow_record(&mut self, node: NodeId) {
-        if !self.is_balancing() && !self.ctx.config.is_placed() {
+        if !self.is_balancing() {
             return;
         }
         let Some(record) = self.ctx.record_of(&node) else { return };
@@ -146,7 +159,7 @@ impl Member {
             author.verification.lease(self.ctx.now, node, &kept);
             self.yield_chunks(&kept);
         }
-        if is_paused && self.is_balancing() && !self.stealing.is_recalling(&self.ctx, &node) {
+        if is_paused && !self.stealing.is_recalling(&self.ctx, &node) {
             let load = Load { threads: 1, ..Load::default() };
             self.stealing.recall(&mut self.ctx, node, load, false);
         }

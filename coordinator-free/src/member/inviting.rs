@@ -72,7 +72,7 @@ impl Member {
             let longest = living().map(|peer| peer.load.chunk_micros).max();
             longest.filter(|known| *known > 0).map(|known| micros(known).min(open))
         };
-        let needed = if config.is_placed() {
+        let needed = if config.has_unchecked_steps() {
             // Nobody knows how many steps will come.
             u16::MAX.into()
         } else if !runs_chunks && (config.trust == Trust::Quorum || config.copies > 1) {
@@ -88,11 +88,13 @@ impl Member {
             0 => KEEPERS,
             _ => (needed / 2).max(config.copies.into()),
         };
+        // Only the members would know how long the chunks take, and each round trip to learn it leaves machines idle.
+        let needs_all = !runs_chunks && !config.will_run && !config.are_results_checked();
         Progress {
             waiting,
             sealed: self.ctx.ledger.sealed().len(),
             chunk,
-            needed,
+            needed: if needs_all { needed.max(waiting) } else { needed },
             members: living().filter(|peer| peer.runs_chunks()).count() as u32,
             least,
         }

@@ -344,6 +344,10 @@ impl Member {
         known: &[(Initials, u64)],
     ) {
         let now = self.ctx.now;
+        if self.ctx.directory.is_just_sent(now, &from) {
+            // The member asks again from its group.
+            return;
+        }
         let gap = self.ctx.config.tuning.answer_gap;
         let peer = self.ctx.peers.get_mut(&from);
         if peer.is_some_and(|peer: &mut Peer| !peer.may_compare(now, gap)) {
@@ -393,6 +397,7 @@ impl Member {
             self.outbox.resend_all(self.ctx.now);
             self.chunks.forgive_failures();
             self.stealing.end_waiting(&mut self.ctx);
+            self.stealing.retry(self.ctx.now);
         }
         if is_author && !self.ctx.is_author() {
             self.gossip.hello(&mut self.ctx, &self.chunks);

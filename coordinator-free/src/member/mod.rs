@@ -19,6 +19,7 @@ mod overtaking;
 mod pulse;
 mod results;
 mod sampling;
+mod seating;
 mod stealing;
 
 use std::collections::BTreeMap;
@@ -82,6 +83,8 @@ pub struct Member {
     idle_since: Option<Duration>,
     /// Number of the threads in `chunks` that belong to helpers; see [`Input::Helpers`].
     helpers: u16,
+    /// True if this member is the author's, and runs only the chunks that others drop.
+    is_for_others: bool,
     /// True while only the author assigns chunks to members.
     supervised: bool,
     ended: bool,
@@ -129,6 +132,7 @@ impl Member {
             helped: now,
             idle_since: None,
             helpers: 0,
+            is_for_others: config.tuning.is_last_resort,
             supervised: false,
             ended: false,
             rejected: 0,
@@ -224,15 +228,13 @@ impl Member {
                     author.verification.exempt(peer);
                 }
             }
-            Input::Threads(threads) if self.ctx.config.tuning.is_last_resort => {
-                self.chunks.spare_threads = threads;
-            }
+            Input::Threads(threads) if self.is_for_others => self.chunks.spare_threads = threads,
             Input::Threads(threads) => {
                 self.set_threads(threads, self.helpers);
                 self.gossip.lease_moved();
-                // A member whose chunks are placed, or one without threads, sends no request that would say so.
-                let is_placed = self.ctx.config.is_placed() && !self.ctx.is_author();
-                if is_placed || self.ctx.is_following() && threads == 0 {
+                // Steps come without a request that would say so, and a member without threads sends none.
+                let gets_steps = self.ctx.config.is_open() && !self.ctx.is_author();
+                if gets_steps || self.ctx.is_following() && threads == 0 {
                     self.report();
                 }
             }
@@ -256,10 +258,8 @@ impl Member {
             Input::Kept { chunk, leaf } => self.on_kept(chunk, leaf),
             Input::Author(node) => self.author_moves(node),
             Input::Append(chunk) => self.on_append(chunk),
-            Input::Place { chunk, node } => self.on_placed(chunk, node),
-            Input::Crowded(chunk) => {
-                self.author.iter_mut().for_each(|author| author.failures.crowded.add(chunk));
-            }
+            Input::Located(chunk, inputs) => self.on_located(chunk, inputs),
+            Input::Turn(turn) => self.on_turn(turn),
             Input::Withdraw(chunk) => self.on_withdraw(chunk),
             Input::Complete => {
                 self.author.iter_mut().for_each(|author| author.may_grow = false);
@@ -291,6 +291,13 @@ impl Member {
     pub fn add_holder(&mut self, node: NodeId, chunks: ChunkSet) {
         if let Some(author) = &mut self.author {
             author.holders.add(self.ctx.now, node, chunks);
+        }
+    }
+
+    /// Tells the author's member the time that some bytes have taken from one machine to another.
+    pub fn measure_line(&mut self, bytes: u64, time: Duration) {
+        if let Some(author) = &mut self.author {
+            author.holders.measure(bytes, time);
         }
     }
 
@@ -401,6 +408,7 @@ impl Member {
         if self.ended {
             return;
         }
+        self.fill_free_threads();
         if !self.chunks.is_leaving() {
             if self.takeover.queue_inherited(&self.ctx, &mut self.chunks) {
                 self.gossip.lease_moved();

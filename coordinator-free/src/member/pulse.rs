@@ -268,6 +268,10 @@ impl Member {
         if !self.ctx.is_author() || self.ctx.is_fellow(&newcomer) || self.ctx.group_size() < full {
             return false;
         }
+        if self.ctx.directory.is_just_sent(self.ctx.now, &newcomer) {
+            // Its messages have piled up here, and it would answer each answer.
+            return true;
+        }
         self.send_heartbeat(newcomer);
         let Context { directory, config, now, .. } = &mut self.ctx;
         let (group, mut contacts) = directory.place(*now, newcomer, &config.tuning);

@@ -362,7 +362,7 @@ impl Member {
         let sure = author.failures.sealed(chunk);
         author.verification.sealed(chunk);
         if self.ctx.config.is_open() {
-            author.verification.forget(chunk);
+            author.forget_step(chunk);
         } else {
             author.verification.seal_sample(chunk);
         }

@@ -50,7 +50,7 @@ impl Member {
                 self.grant_failed(from);
             }
         }
-        let gives = !self.ctx.config.is_placed() && !self.chunks.is_leaving() && !self.is_halting();
+        let gives = !self.chunks.is_leaving() && !self.is_halting();
         let Some(peer) = self.ctx.peers.get_mut(&from) else { return Ok(()) };
         if !peer.requests.is_new(ask) {
             return Ok(());
@@ -119,8 +119,9 @@ impl Member {
     /// inputs it holds.
     pub(super) fn take_spare(&mut self, to: NodeId, load: &Load) -> (ChunkSet, ChunkSet) {
         let fresh = self.chunks.fresh(self.ctx.now);
-        let mut barred = work_stealing::barred(&self.ctx, to, &fresh);
-        if self.upload_room() == 0 && !self.has_holders() {
+        let (room, mut barred) = self.room_in_advance(&to);
+        barred.union(&work_stealing::barred(&self.ctx, to, &fresh));
+        if room == 0 || self.upload_room() == 0 && !self.has_holders() {
             return (ChunkSet::new(), barred);
         }
         if let Some(author) = &self.author
@@ -138,11 +139,11 @@ impl Member {
         }
         let (most, is_front) = work_stealing::from_front(&self.ctx, &self.chunks, to, load);
         let most = if self.is_balancing() { most.min(MOST) } else { most };
-        let wanted = self.stealing.share(&self.ctx, &self.chunks, to, load).min(most);
+        let wanted = self.stealing.share(&self.ctx, &self.chunks, to, load).min(most).min(room);
         let mut chunks = ChunkSet::new();
         if let Some(author) = &mut self.author {
             chunks = author.holders.take(&self.ctx, &mut self.chunks, to, wanted, &barred);
-            barred.union(&author.holders.kept(&self.ctx, &self.chunks, to));
+            barred.union(&author.holders.kept(&self.ctx, &self.chunks, Some(to)));
         }
         let wanted = wanted.min(self.upload_room());
         if chunks.is_empty() {
@@ -155,6 +156,9 @@ impl Member {
         }
         if let Some(peer) = self.ctx.peers.get_mut(&to) {
             peer.requests.granted += chunks.len();
+        }
+        if let Some(author) = &mut self.author {
+            author.sharing.hand_out(chunks.len());
         }
         (chunks, barred)
     }

@@ -51,7 +51,7 @@ impl Level {
 
 /// Decision about a stranger's result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub(crate) enum Verdict {
     /// The chunk must run again. [`Auditor::passed`] or [`Auditor::distrust`] follows.
     Check(ChunkIndex),
     /// The result is accepted.
@@ -60,7 +60,7 @@ pub enum Verdict {
 
 /// Auditor of the strangers' results in one job. `W` identifies a stranger.
 #[derive(Debug)]
-pub struct Auditor<W> {
+pub(crate) struct Auditor<W> {
     level: Level,
     strangers: BTreeMap<W, Credibility>,
     /// Stranger and serial number of each undecided result.
@@ -83,8 +83,7 @@ pub struct Auditor<W> {
 
 impl<W: Copy + Ord> Auditor<W> {
     /// Creates the auditor of a job. No stranger may know `seed`.
-    #[must_use]
-    pub fn new(seed: [u8; 32]) -> Auditor<W> {
+    pub(crate) fn new(seed: [u8; 32]) -> Auditor<W> {
         Auditor::at(Level::CALM, seed)
     }
 
@@ -106,14 +105,14 @@ impl<W: Copy + Ord> Auditor<W> {
     }
 
     /// Adds a stranger with its standing from other jobs, unless it is known.
-    pub fn add(&mut self, stranger: W, standing: Standing) {
+    pub(crate) fn add(&mut self, stranger: W, standing: Standing) {
         let was_proven = standing.is_proven();
         let new = || Credibility { standing, was_proven, ..Credibility::default() };
         self.strangers.entry(stranger).or_insert_with(new);
     }
 
     /// Removes a stranger that has no undecided results.
-    pub fn remove(&mut self, stranger: W) {
+    pub(crate) fn remove(&mut self, stranger: W) {
         self.strangers.remove(&stranger);
     }
 
@@ -128,15 +127,14 @@ impl<W: Copy + Ord> Auditor<W> {
     }
 
     /// Returns the chunks of a stranger's undecided results, oldest first.
-    pub fn undecided(&self, stranger: &W) -> impl ExactSizeIterator<Item = ChunkIndex> {
+    pub(crate) fn undecided(&self, stranger: &W) -> impl ExactSizeIterator<Item = ChunkIndex> {
         let open = self.strangers.get(stranger).map(|credibility| credibility.open.values());
         open.unwrap_or_default().copied()
     }
 
     /// Returns the maximum number of undecided chunks for a stranger that claims `threads` threads.
     /// It doubles with each passed check, as a TCP sender's window does with each acknowledgement.
-    #[must_use]
-    pub fn window(&self, stranger: &W, threads: u16) -> u64 {
+    pub(crate) fn window(&self, stranger: &W, threads: u16) -> u64 {
         let standing = self.standing(stranger);
         if standing.is_suspected() && standing.streak == 0 {
             return 1;
@@ -154,7 +152,7 @@ impl<W: Copy + Ord> Auditor<W> {
 
     /// Records a stranger's result. Returns true if it must be checked now, which it must if it
     /// `is_doubted`. Otherwise a [`Verdict`] follows later.
-    pub fn on_result(&mut self, stranger: W, chunk: ChunkIndex, is_doubted: bool) -> bool {
+    pub(crate) fn on_result(&mut self, stranger: W, chunk: ChunkIndex, is_doubted: bool) -> bool {
         self.forget(chunk);
         let credibility = self.strangers.entry(stranger).or_default();
         credibility.serial += 1;
@@ -178,7 +176,7 @@ impl<W: Copy + Ord> Auditor<W> {
 
     /// Records that a result is being checked for another reason. If it `is_sampled`, no stranger
     /// has influenced that, and its batch needs no other check.
-    pub fn on_check(&mut self, chunk: ChunkIndex, is_sampled: bool) {
+    pub(crate) fn on_check(&mut self, chunk: ChunkIndex, is_sampled: bool) {
         let Some((credibility, serial)) = self.result(chunk) else { return };
         let covers = credibility.passes.remove(&serial).unwrap_or(serial);
         credibility.checking.entry(serial).or_insert(covers);
@@ -210,7 +208,7 @@ impl<W: Copy + Ord> Auditor<W> {
 
     /// Records that a check has confirmed a result. Unless the checker `is_vouched`, this only
     /// improves the stranger's standing.
-    pub fn passed(&mut self, chunk: ChunkIndex, is_vouched: bool) {
+    pub(crate) fn passed(&mut self, chunk: ChunkIndex, is_vouched: bool) {
         let Some((credibility, serial)) = self.result(chunk) else { return };
         let covers = credibility.checking.remove(&serial);
         if covers.is_none() && credibility.passes.contains_key(&serial) {
@@ -222,7 +220,7 @@ impl<W: Copy + Ord> Auditor<W> {
     }
 
     /// Drops the undecided result of a chunk, which needs no verdict any more.
-    pub fn forget(&mut self, chunk: ChunkIndex) {
+    pub(crate) fn forget(&mut self, chunk: ChunkIndex) {
         let Some((credibility, serial)) = self.result(chunk) else { return };
         credibility.open.remove(&serial);
         credibility.checking.remove(&serial);
@@ -232,7 +230,7 @@ impl<W: Copy + Ord> Auditor<W> {
 
     /// Records that a stranger has returned a wrong result, in any job, and now has `standing`. All
     /// its undecided and further results are checked, until it has passed enough checks again.
-    pub fn distrust(&mut self, stranger: W, standing: Standing) {
+    pub(crate) fn distrust(&mut self, stranger: W, standing: Standing) {
         let credibility = self.strangers.entry(stranger).or_default();
         credibility.standing = standing;
         credibility.cut = credibility.serial;
@@ -260,7 +258,7 @@ impl<W: Copy + Ord> Auditor<W> {
 
     /// Begins the final checks of a stranger's undecided results, because no further ones are to be
     /// expected now. Some of them are checked, and then all are believed.
-    pub fn close(&mut self, stranger: W) {
+    pub(crate) fn close(&mut self, stranger: W) {
         let is_new = |credibility: &&mut Credibility| {
             credibility.closed.unwrap_or(credibility.earned) < credibility.serial
         };
@@ -286,7 +284,7 @@ impl<W: Copy + Ord> Auditor<W> {
     }
 
     /// Returns the next decision.
-    pub fn poll(&mut self) -> Option<Verdict> {
+    pub(crate) fn poll(&mut self) -> Option<Verdict> {
         while self.verdicts.is_empty() {
             let stranger = self.changed.pop_first()?;
             self.check_last(stranger);

@@ -7,7 +7,7 @@ use essaim_jobs::{ChunkIndex, ChunkSet, NodeId};
 use super::{Rule, Verification};
 use crate::context::Context;
 use crate::intervals;
-use crate::work_stealing::is_late;
+use crate::stragglers::Run;
 
 /// Maximum ratio between the speed claimed by a member and its measured speed. A member that
 /// answers within 0.8 s gets more chunks each time, until it is busy.
@@ -22,6 +22,8 @@ const THREADS: u16 = 64;
 const UNACKNOWLEDGED: Duration = Duration::from_millis(500);
 /// Assumed maximum time for a grant to reach a member, and for its next record to come back.
 const ON_ITS_WAY: Duration = Duration::from_secs(1);
+/// Time by which the author's node may hear of a result after its chunk has ended.
+const REPORTING: Duration = Duration::from_millis(300);
 
 impl Verification {
     /// True if `worker` is entitled to return a result for the chunk. The worker was given the
@@ -324,7 +326,7 @@ impl Verification {
     /// Chooses chunks of a busy member for an idle member to run as well. They are taken from the
     /// tail of the member that will be busy longest, because nothing else is left.
     pub(crate) fn stragglers(&self, ctx: &Context, thief: NodeId, most: u64) -> ChunkSet {
-        let thief_micros = ctx.peers.get(&thief).map_or(0, |peer| peer.load.chunk_micros);
+        let at_thief = self.chunk_time_at(ctx, &thief);
         let has_lease = |chunk| self.leased_to(&thief).is_some_and(|leased| leased.contains(chunk));
         let limit = 1 + usize::from(ctx.config.tuning.duplicators);
         let mut best: Option<(f64, ChunkSet)> = None;
@@ -351,12 +353,11 @@ impl Verification {
             }
             // A member that ends soon is left alone.
             let waited = ctx.now.saturating_sub(member.progress);
-            let is_slow = match self.rule {
-                // Waiting chunks are requested back instead, and the members' own times count.
-                Rule::Own => is_late(ctx, &peer.load, waited, left <= 1.0, thief_micros),
-                _ => left > 1.0 || waited.as_secs_f64() > 2.0 * self.pace.max(0.01),
-            };
-            if !is_slow {
+            let usual = self.chunk_time_at(ctx, node);
+            let run = Run { waited, usual, reporting: REPORTING, may_wait: left > 1.0 };
+            // The waiting chunks of a trusted member are requested back instead.
+            let is_wanted = run.may_wait && self.rule != Rule::Own;
+            if !is_wanted && !run.is_late(ctx, at_thief) {
                 continue;
             }
             let chunks: Vec<ChunkIndex> = member.leased.iter().filter(open).collect();

@@ -32,7 +32,7 @@ use crate::config::Config;
 use crate::context::Context;
 use crate::io::Checks;
 use auditor::Level;
-pub use auditor::{Auditor, Verdict};
+pub(crate) use auditor::{Auditor, Verdict};
 use ballot::{Ballot, VOTES, Vote};
 pub use bound::Bound;
 use conduct::Conduct;

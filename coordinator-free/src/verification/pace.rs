@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use super::Verification;
+use essaim_jobs::NodeId;
+
+use super::{Rule, Verification};
 use crate::context::Context;
 
 /// Number of later chunks per thread after which a running-time measurement has half its weight.
@@ -18,6 +20,8 @@ const SLOWER: f64 = 32.0;
 /// Minimum running time of a long chunk, in seconds. A long chunk does not wait for the author's
 /// own node while others have time for it.
 const LONG: f64 = 5.0;
+/// Running time that is assumed for a stranger's chunks until any were timed.
+const FIRST: Duration = Duration::from_millis(10);
 
 /// Measured running time of one member's chunks. The author's node measures the time from one
 /// answer to the next.
@@ -96,6 +100,20 @@ impl Verification {
         paces.sort_by(f64::total_cmp);
         let typical = paces.get(paces.len() / FASTER).copied().unwrap_or(0.0);
         self.pace = typical.max(own);
+    }
+
+    /// Returns the time that a chunk usually takes at a member. A trusted one says it, and zero if it does not know.
+    pub(super) fn chunk_time_at(&self, ctx: &Context, node: &NodeId) -> Duration {
+        if self.rule == Rule::Own {
+            let micros = ctx.peers.get(node).map_or(0, |peer| peer.load.chunk_micros);
+            return Duration::from_micros(micros.into());
+        }
+        let measured = self.members.get(node).map_or(0.0, |member| member.pace.mean());
+        if measured > 0.0 {
+            Duration::from_secs_f64(measured)
+        } else {
+            self.time_of(1.0).max(FIRST)
+        }
     }
 
     /// Returns the maximum number of checks queued at the author's node, per thread. It is `most`,

@@ -28,9 +28,11 @@ pub(crate) fn from_front(ctx: &Context, own: &Chunks, thief: NodeId, load: &Load
     let mine = own.load();
     // Chunks that have failed here are shared among all idle members at once.
     let applies = ctx.is_author() && ctx.is_dispatched() && mine.blocked == 0;
+    // The oldest steps go first.
+    let has_steps = ctx.is_author() && ctx.config.is_open();
     let peer = match ctx.peers.get(&thief) {
-        Some(peer) if applies => peer,
-        _ => return (u64::MAX, false),
+        Some(peer) if applies && !has_steps => peer,
+        _ => return (u64::MAX, has_steps),
     };
     let known = [mine.chunk_micros, load.chunk_micros].into_iter().find(|micros| *micros > 0);
     let rate = |load: &Load| rate(load, known.unwrap_or(UNKNOWN_MICROS));

@@ -24,10 +24,7 @@ use crate::context::Context;
 
 pub(crate) use front::from_front;
 pub(crate) use thief::is_for_here;
-pub(crate) use victim::{barred, duplicates, is_late};
-
-/// Minimum speed ratio at which an idle member may copy any running chunk of a slower member.
-const FASTER: f64 = 1.5;
+pub(crate) use victim::{barred, duplicates};
 
 /// A request for work that has not been answered yet.
 #[derive(Clone, Copy, Debug)]

@@ -13,6 +13,7 @@ use crate::intervals;
 use crate::ledger::Rejection;
 use crate::load::UNKNOWN_MICROS;
 use crate::message::{Load, Message};
+use crate::peer::Peer;
 
 /// Number of times that the pause after a refusal of the author doubles.
 const MOST_DOUBLINGS: u32 = 2;
@@ -65,12 +66,20 @@ impl WorkStealing {
     /// Returns the time at which this member should request work, if that can be foreseen. A member
     /// that asks long before gets chunks that another could have begun sooner.
     fn hungry_at(&self, ctx: &Context, chunks: &Chunks) -> Option<Duration> {
+        let has_victim = !(ctx.is_author() && ctx.is_supervised());
+        if !has_victim || chunks.is_leaving() || chunks.threads() == 0 {
+            return None;
+        }
+        if ctx.config.has_unchecked_steps() {
+            // Any step may end at once, so another one waits behind each that has its inputs.
+            let is_short =
+                chunks.startable() < chunks.threads().into() || chunks.own_time() < self.round_trip;
+            return (is_short && chunks.arriving() == 0).then_some(ctx.now);
+        }
         // The first input must arrive, too. On a slow line, more inputs would only wait longer.
         let ahead = self.round_trip.mul_f64(1.5) + chunks.fetch_time().min(3 * self.round_trip);
         let ahead = ahead + self.reserve(ctx, chunks);
-        let has_victim = !(ctx.config.is_placed() || ctx.is_author() && ctx.is_supervised());
-        let may_ask = has_victim && !chunks.is_leaving() && chunks.threads() > 0;
-        if !may_ask || chunks.own_time() >= ahead {
+        if chunks.own_time() >= ahead {
             return None;
         }
         let free_at = chunks.free_at(ctx.now).unwrap_or(ctx.now);
@@ -238,7 +247,8 @@ impl WorkStealing {
                 ctx.learn(node);
             }
         }
-        best.map(|(_, node)| (node, false)).or(race.map(|(_, node)| (node, true)))
+        let best = best.map(|(_, node)| node).or_else(|| unheard_author(ctx));
+        best.map(|node| (node, false)).or(race.map(|(_, node)| (node, true)))
     }
 
     /// Gives up a request for work that was not answered in time.
@@ -342,6 +352,17 @@ impl WorkStealing {
     }
 }
 
+/// Returns the author's node if it needs this member and is connected, and no record has arrived yet. To wait for its
+/// record would cost a round trip.
+fn unheard_author(ctx: &Context) -> Option<NodeId> {
+    let node = ctx.config.author_node;
+    let Peer { requests, liveness, .. } = ctx.peers.get(&node)?;
+    let is_connected = liveness.is_met() && !liveness.is_down();
+    let is_unasked = requests.sent.is_none() && requests.skip_until.is_zero();
+    let is_first = is_unasked && ctx.ledger.records().is_empty();
+    (ctx.config.tuning.is_needed && is_connected && is_first).then_some(node)
+}
+
 /// True if this member's latest request to `node` was for its own threads.
 pub(crate) fn is_for_here(ctx: &Context, node: &NodeId) -> bool {
     ctx.peers.get(node).is_some_and(|peer| !peer.requests.is_for_another)
@@ -364,7 +385,7 @@ fn is_retrying(ctx: &Context, own: &Chunks, node: &NodeId) -> bool {
 /// Returns the members of this group that may be asked for work, with their workloads. The last
 /// value is the estimated number of queued chunks.
 fn candidates(ctx: &Context, chunks: &Chunks) -> Vec<(NodeId, Load, u32)> {
-    let may = |(node, peer): &(&NodeId, &crate::peer::Peer)| {
+    let may = |(node, peer): &(&NodeId, &Peer)| {
         peer.holds()
             && peer.liveness.is_met()
             && !peer.liveness.is_down()

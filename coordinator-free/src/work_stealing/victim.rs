@@ -4,20 +4,14 @@ use std::time::Duration;
 
 use essaim_jobs::{ChunkSet, NodeId};
 
-use super::{FASTER, WorkStealing};
-use crate::chunks::{Chunks, Stragglers};
+use super::WorkStealing;
+use crate::chunks::Chunks;
 use crate::context::Context;
 use crate::intervals;
 use crate::load::{UNKNOWN_MICROS, rate};
 use crate::message::{Load, MEMBERS};
 use crate::peer::Peer;
-
-/// Multiple of the mean running time after which a running chunk counts as a straggler. Any idle
-/// member may then run a copy of it.
-const OVERDUE: u32 = 3;
-
-/// Time by which the author's node may hear of a result after its chunk has ended.
-const REPORTING: Duration = Duration::from_millis(300);
+use crate::stragglers::{FASTER, Run};
 
 impl WorkStealing {
     /// Returns the number of chunks to give to a thief, so that both finish at the same time.
@@ -33,7 +27,9 @@ impl WorkStealing {
         // A chunk that is about to start here would only wait at a thief whose threads are busy.
         let is_kept = is_remote || load.running >= u32::from(load.threads);
         let kept = if is_kept { chunks.arriving() } else { 0 };
-        let free = (mine.queued - mine.blocked).saturating_sub(kept);
+        // A chunk that goes back to the author's node needs a round trip to reach its next holder.
+        let next = if ctx.is_following() { chunks.ending(ctx.now, self.round_trip) } else { 0 };
+        let free = (mine.queued - mine.blocked).saturating_sub(kept + next);
         if mine.threads == 0 {
             return share_among_idle(ctx, chunks, thief, load, mine.queued);
         }
@@ -43,7 +39,9 @@ impl WorkStealing {
         let idle = u32::from(load.threads).saturating_sub(load.queued + load.running);
         let wait = f64::from(free) / here;
         let busy = mine.running >= u32::from(mine.threads) && wait > self.round_trip.as_secs_f64();
-        if busy && there * f64::from(mine.threads) * FASTER >= here * f64::from(load.threads) {
+        let keeps_up = there * f64::from(mine.threads) * FASTER >= here * f64::from(load.threads);
+        // The times of past steps do not tell when the running ones end.
+        if busy && keeps_up || ctx.config.is_open() {
             give = give.max(f64::from(idle.min(free)));
         }
         // At a tie, two busy members would pass a chunk to and fro.
@@ -82,35 +80,16 @@ pub(crate) fn duplicates(
     barred: &ChunkSet,
 ) -> ChunkSet {
     let idle = u32::from(load.threads).saturating_sub(load.queued + load.running);
-    let here = chunks.chunk_micros();
-    let there = load.chunk_micros;
-    let any = here > 0 && there > 0 && f64::from(here) >= FASTER * f64::from(there);
-    let overdue = Duration::from_micros(u64::from(here)) * OVERDUE;
-    if here == 0 {
+    let usual = Duration::from_micros(chunks.chunk_micros().into());
+    let at_thief = Duration::from_micros(load.chunk_micros.into());
+    if usual.is_zero() {
         return ChunkSet::new();
     }
-    let Some(since) = ctx.now.checked_sub(overdue) else { return ChunkSet::new() };
-    let stragglers = Stragglers { any, since, duplicators: ctx.config.tuning.duplicators };
-    chunks.duplicate(ctx.now, u64::from(idle), barred, &stragglers)
-}
-
-/// True if an idle member should copy the chunks of a member with the given `load`, which has
-/// returned no result for the time `waited`. A chunk takes `thief_micros` at the idle member, or 0 if
-/// that is unknown. `runs_all` is true if none of the chunks is waiting.
-pub(crate) fn is_late(
-    ctx: &Context,
-    load: &Load,
-    waited: Duration,
-    runs_all: bool,
-    thief_micros: u32,
-) -> bool {
-    let is_slower =
-        thief_micros > 0 && f64::from(load.chunk_micros) >= FASTER * f64::from(thief_micros);
-    let patience = match [load.chunk_micros, thief_micros].into_iter().find(|micros| *micros > 0) {
-        Some(micros) => Duration::from_micros(micros.into()) * OVERDUE + REPORTING,
-        None => 2 * ctx.stall(),
+    let is_late = |started: Duration| {
+        let waited = ctx.now - started;
+        Run { waited, usual, reporting: Duration::ZERO, may_wait: false }.is_late(ctx, at_thief)
     };
-    (runs_all && is_slower) || waited > patience
+    chunks.duplicate(ctx.now, u64::from(idle), barred, ctx.config.tuning.duplicators, is_late)
 }
 
 /// Returns the chunks that `node` must not receive: those that it holds, has run or has failed at.

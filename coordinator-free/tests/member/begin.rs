@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use coordinator_free::{Input, Member, Output};
+use coordinator_free::{Config, Input, Member, Output, Tuning};
 use essaim_jobs::NodeId;
 
-use crate::support::{config, node};
+use crate::support::{config, drain, node, requested};
 
 /// Simulated latency of a message.
 const WAY: Duration = Duration::from_millis(1);
@@ -86,4 +86,13 @@ fn many_that_join_at_the_same_time_have_work_at_once() {
         begun.iter().all(|at| at.is_some_and(|at| at < Duration::from_millis(200))),
         "{begun:?}"
     );
+}
+
+#[test]
+fn a_needed_member_asks_for_chunks_before_it_has_heard_from_the_author() {
+    let tuning = Tuning { is_needed: true, ..Tuning::default() };
+    let mut newcomer = Member::new(Config { tuning, ..config(1, 1, 400) }, Duration::ZERO);
+    newcomer.handle(Duration::ZERO, Input::Up(node(0)));
+    let outputs = drain(&mut newcomer);
+    assert!(requested(&outputs).is_some(), "{outputs:?}");
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coordinator_free::message::Seal;
+use coordinator_free::message::{Heartbeat, Seal};
 use coordinator_free::{Config, Input, Load, Member, Message, Notice, Output, Reason};
 use essaim_jobs::{ChunkIndex, ChunkSet, Signed, Trust};
 
@@ -296,4 +296,25 @@ fn a_chunk_that_is_about_to_start_goes_to_no_busy_thief() {
         let answer = say(&mut author, MS, 1, Message::Split { ask: 5, taken: None, load });
         assert_eq!(granted(&answer).is_some(), is_granted, "{running} running");
     }
+}
+
+#[test]
+fn a_member_returns_a_waiting_chunk_to_the_author_unless_it_is_about_to_begin_it() {
+    let returned_at = |millis: u32| {
+        let mut worker = member(1, 1, CHUNKS);
+        let record = record(0, 1, set(&[(0, CHUNKS)]), ChunkSet::new(), idle(0));
+        let heartbeat = Heartbeat { record, seals: Vec::new(), fellows: 0, is_dispatching: true };
+        say(&mut worker, MS, 0, Message::Heartbeat(heartbeat));
+        worker.handle(MS, Input::Up(node(0)));
+        let ask = requested(&drain(&mut worker)).unwrap();
+        say(&mut worker, 51 * MS, 0, Message::Grant { ask, chunks: set(&[(0, 3)]) });
+        let results = vec![(ChunkIndex(0), right(ChunkIndex(0)))];
+        let micros = 1_000_000;
+        let finished = Input::Finished { results, cpu_micros: micros, wall_micros: micros };
+        worker.handle(1_100 * MS, finished);
+        worker.handle(1_100 * MS, Input::Started { chunk: ChunkIndex(1) });
+        granted(&say(&mut worker, millis * MS, 0, split(1))).map(|(_, chunks)| chunks)
+    };
+    let waiting = Some(set(&[(2, 3)]));
+    assert_eq!([1_500, 2_090, 2_500].map(returned_at), [waiting.clone(), None, waiting]);
 }

@@ -174,3 +174,18 @@ fn a_member_that_was_idle_at_its_last_report_reports_again_within_a_second() {
     }
     assert_eq!(reports, [1, 6]);
 }
+
+#[test]
+fn a_newcomer_is_sent_to_its_group_once_however_many_of_its_records_have_piled_up() {
+    let mut author = member(0, 0, 1_000);
+    let mut is_placed = |millis: u32, number| {
+        let record = record(number, millis.into(), ChunkSet::new(), ChunkSet::new(), idle(1));
+        let outputs = say(&mut author, millis * MS, number, Message::Record(record));
+        outputs
+            .iter()
+            .any(|sent| matches!(sent, Output::Send { message: Message::Place { .. }, .. }))
+    };
+    let first = (1..99).find(|number| is_placed(1, *number)).unwrap();
+    assert!(!is_placed(2, first));
+    assert!(is_placed(1_000, first), "the message may have been lost");
+}

@@ -1,5 +1,6 @@
 //! Tests of a member whose node has helpers, such as browsers, and withholds their results.
 
+use coordinator_free::helpers::{Action, Dispatch, Helper, Roster, Situation};
 use coordinator_free::{Input, Member, Message, Output};
 use essaim_jobs::{ChunkIndex, ChunkSet, Trust};
 
@@ -59,4 +60,46 @@ fn a_node_that_stands_still_leaves_its_withheld_chunks_to_others() {
     let stops = |output: &Output| matches!(output, Output::Stop(it) if *it == [ChunkIndex(1)]);
     assert!(tell(&mut author, Input::Threads(0)).iter().any(stops));
     assert!(take(&mut author, 1, 5).contains(ChunkIndex(1)));
+}
+
+/// Four helpers with one core each.
+struct Four;
+
+impl Roster for Four {
+    fn numbers(&self) -> impl Iterator<Item = u32> {
+        0..4
+    }
+
+    fn helper(&self, number: u32) -> Option<Helper> {
+        Some(Helper { connection: Some(number.into()), cores: 1, ..Helper::default() })
+    }
+
+    fn has_room(&self, _number: u32) -> bool {
+        true
+    }
+}
+
+/// Gives `chunks` short chunks to a node with one core and four helpers. Returns the numbers of chunks at the node and at
+/// each helper.
+fn shares(chunks: u32) -> (usize, Vec<usize>) {
+    let author = checking(Trust::Own, 1, 1, CHUNKS);
+    let situation = Situation { now: MS, may_check: true, has_all_inputs: false };
+    let mut dispatch = Dispatch::<(), ()>::new([0; 32]);
+    let first = ChunkIndex(chunks);
+    dispatch.add(&author, first, (), false);
+    dispatch.advance(&author, situation, &Four);
+    dispatch.on_finished(first, &right(first), 2 * MS, &Four);
+    assert!((0..4).all(|helper| dispatch.on_offer_answered(helper, None)));
+    dispatch.actions.clear();
+    (0..chunks).for_each(|chunk| dispatch.add(&author, ChunkIndex(chunk), (), false));
+    dispatch.advance(&author, situation, &Four);
+    let here = dispatch.actions.iter().filter(|action| matches!(action, Action::Run(..)));
+    (here.count(), dispatch.parts().values().map(|part| part.queue.len()).collect())
+}
+
+#[test]
+fn no_core_gets_chunks_in_advance_while_another_one_has_fewer() {
+    assert_eq!(shares(1), (1, vec![0; 4]));
+    assert_eq!(shares(5), (1, vec![1; 4]));
+    assert_eq!(shares(10), (2, vec![2; 4]));
 }

@@ -78,6 +78,20 @@ fn an_author_that_runs_nothing_needs_peers_at_once() {
 }
 
 #[test]
+fn an_author_that_neither_runs_nor_checks_invites_a_peer_for_each_chunk_and_only_once() {
+    let mut author = Member::new(config(0, 0, CHUNKS), Duration::ZERO);
+    drain(&mut author);
+    assert_eq!(author.invitation().needed, CHUNKS);
+    for node in 1..=8 {
+        let load = Load { chunk_micros: 1_000_000, ..idle(1) };
+        let record = record(node, 1, ChunkSet::new(), ChunkSet::new(), load);
+        assert!(!invites(&say(&mut author, MS, node, Message::Record(record))));
+    }
+    author.tick(1_500 * MS);
+    assert!(!invites(&drain(&mut author)) && author.invitation().budget_ms > 10_000);
+}
+
+#[test]
 fn claims_of_members_do_not_change_an_invitation() {
     let claims = [
         Load { threads: u16::MAX, chunk_micros: 1, ..idle(1) },

@@ -19,6 +19,7 @@ mod inviting;
 mod own_runs;
 mod rounds;
 mod statements;
+mod steps;
 mod succession;
 mod support;
 mod verification;

@@ -187,7 +187,9 @@ fn chunks_behind_the_lie_that_bans_a_member_are_given_to_others_at_once() {
     let mut author = checking(Trust::Own, 2, 1, 5);
     drain(&mut author);
     let taken = take_by(&mut author, 1, Message::Split { ask: 5, taken: None, load: idle(4) });
-    finish_own(&mut author);
+    // The author's chunks take so long that it copies none of the member's.
+    let own = [0, 1].map(|chunk| (ChunkIndex(chunk), right(ChunkIndex(chunk)))).into();
+    author.handle(3 * MS, Input::Finished { results: own, cpu_micros: 1, wall_micros: 20_000_000 });
     author.tick(500 * MS);
     drain(&mut author);
     // The member checks the two chunks of the author's node, and lies about both.

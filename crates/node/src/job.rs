@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator_free::{Bound, Load, Member, MemberView, Notice, Resume};
+use coordinator_free::{Bound, Load, Member, MemberView, Notice, Resume, View};
 use essaim_base::blob::Pieces;
 use essaim_base::machine::all_cpus;
 use essaim_jobs::{
@@ -25,7 +25,7 @@ use super::lending::weights::AuthorPlace;
 use super::observing::bottleneck::{Bottleneck, Usage};
 use super::observing::diagnosis::Evidence;
 use super::observing::diagnosis::standby::StandbyNotice;
-use super::observing::snapshot::Traffic;
+use super::observing::snapshot::{JobActivity, JobSnapshot, Traffic};
 use super::observing::work_done::WorkDone;
 use super::running::checkpoints::Checkpoints;
 use super::running::long_runs::LongRuns;
@@ -47,6 +47,8 @@ pub struct JobState {
     pub served: Option<Served>,
     /// Facts that decide what becomes of a chunk with a view that is in doubt.
     pub recourse: crate::views::Recourse,
+    /// True if the job is open, its swarm is private, and its results are not checked. What members say about steps then counts at once.
+    pub has_trusted_steps: bool,
     /// Number that identifies the job in the worker pool.
     pub number: u32,
     /// Manifest that describes the job.
@@ -185,6 +187,37 @@ impl JobState {
             || self.author_heard.elapsed() >= TUNING.absent_after
     }
 
+    /// Returns the identity and the counts of the job. `view` is that of its state machine, and
+    /// `percents` are the progress of the chunks that run here.
+    pub fn snapshot(&self, view: &View, percents: Vec<u8>) -> JobSnapshot {
+        let sealed = view.sealed as u32;
+        let chunks = if self.is_open() && self.author.is_none() {
+            // Only the author's node knows how many steps have come.
+            sealed + view.members.iter().map(|member| member.held as u32).sum::<u32>()
+        } else {
+            self.member.chunk_count()
+        };
+        let me = &view.members[0];
+        let absent_for = self.author_heard.elapsed();
+        let activity = JobActivity {
+            seconds: self.opened.elapsed().as_secs(),
+            forgotten_in: self.is_author_absent().then(|| self.keep.saturating_sub(absent_for)),
+            held: me.held,
+            running: me.load.running.into(),
+            percents,
+            traffic: self.traffic,
+            ..JobActivity::default()
+        };
+        JobSnapshot {
+            own: self.author.is_some(),
+            chunks,
+            sealed,
+            failed: self.author.as_ref().map_or(0, |author| author.given_up),
+            activity,
+            ..JobSnapshot::new(self.location.job, &self.manifest)
+        }
+    }
+
     /// Returns the job's large blobs that are complete on this node.
     pub fn large_blobs(&self) -> impl Iterator<Item = BlobId> {
         let authored = self.author.is_some().then_some(&*self.manifest).into_iter();
@@ -250,8 +283,10 @@ pub struct AuthorSide {
     pub usage: Usage,
     /// Nodes that hold most bytes of chunks with heavy inputs, each with those chunks.
     pub holders: Vec<(NodeId, ChunkSet)>,
-    /// Members that have received the addresses of others.
+    /// Members that receive the addresses of others.
     pub acquainted: BTreeSet<NodeId>,
+    /// Those of them that have got none yet.
+    pub unwelcomed: BTreeSet<NodeId>,
     /// Those of them whose addresses the earlier ones have not got yet.
     pub newcomers: BTreeSet<NodeId>,
     /// Error that makes this node leave the job.

@@ -44,7 +44,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use authoring::own_nodes::OwnNodes;
 use essaim_base::machine;
-use essaim_jobs::{AuthorId, JobId, Keypair, Manifest, NodeId};
+use essaim_jobs::{AuthorId, JobId, Keypair, NodeId};
 use essaim_net as net;
 use essaim_net::{Internet, KeyFolder};
 use essaim_store::{BlobCache, Blobs, Home, SavedJob, StoreError};
@@ -89,17 +89,19 @@ pub use observing::chunk_label::{ChunkLabel, ChunkLabels};
 pub use observing::diagnosis::standby::StandbyNotice;
 pub use observing::diagnosis::{Cause, Finding};
 pub use observing::outcome::{JobOutcome, outcomes, record_fold, record_parts};
-pub use observing::snapshot::{CellSnapshot, JobSnapshot, MemberSnapshot, Snapshot, Traffic};
-pub use observing::status::{
-    Engagement, JobStatus, LendingLimit, Plea, PleaState, Status, outdated_key,
+pub use observing::snapshot::{
+    CellSnapshot, Detail, JobActivity, JobQuery, JobScope, JobSnapshot, JobStage, LendingLimit,
+    MemberSnapshot, Snapshot, Traffic,
 };
+pub use observing::status::{Engagement, Plea, PleaState, Status, outdated_key};
+pub use observing::stored::{finding_of_output, jobs_of_home};
 pub use observing::text_position::TextPosition;
 pub use observing::timeline::{StepRun, Timeline};
 pub use observing::work_report::{WorkReport, WorkShare, WorkerUse, past_work};
 pub use questions::{Ask, HostLogs, OfHost, Question, logs_at};
 pub use running::assets::spec;
 pub use segment::Segment;
-pub use submitting::opening::{NOTICES, mounted, saved_progress};
+pub use submitting::opening::{NOTICES, mounted};
 pub use submitting::submission::{NewJob, SubmitError};
 pub use tabs::card::{self, Card};
 pub use tabs::gate::{Gate, GateConfig};
@@ -378,10 +380,30 @@ impl Node {
         SavedJob::remove(&self.home, job)
     }
 
-    /// Takes a snapshot of the node's current state. The snapshot of a node that is shutting down
-    /// is empty.
-    pub async fn snapshot(&self) -> Snapshot {
-        self.ask(Command::Snapshot).await.unwrap_or_default()
+    /// Takes a snapshot of the node, and of the running jobs that a query selects. [`jobs_of_home`]
+    /// adds those that do not run. The snapshot of a node that is shutting down is empty.
+    pub async fn snapshot(&self, query: JobQuery) -> Snapshot {
+        let has_findings = matches!(query.detail, Detail::Findings(_));
+        let observed = self.ask(|reply| Command::Snapshot(query, reply)).await.unwrap_or_default();
+        let mut snapshot = observed.snapshot;
+        if !has_findings {
+            return snapshot;
+        }
+        let mut handles = observed.handles;
+        let me = self.net.node();
+        let names = self.net.names().clone();
+        // The labels of chunks come from the disk, for which the event loop must not wait.
+        let complete = move || {
+            for job in &mut snapshot.jobs {
+                let mut findings = std::mem::take(&mut job.findings);
+                if let Some((segment, _)) = handles.remove(&job.job) {
+                    ChunkLabels::new(segment).complete(&mut findings, me);
+                }
+                job.findings = findings.into_iter().map(|found| found.with_names(&names)).collect();
+            }
+            snapshot
+        };
+        tokio::task::spawn_blocking(complete).await.unwrap_or_default()
     }
 
     /// Reports the work that the node has done while it lent its cores. If sandbox processes run,
@@ -391,30 +413,18 @@ impl Node {
         WorkReport::new(history, Some(self.author), &processes).await
     }
 
-    /// Returns the jobs of this node's user that the node works on, except those that only combine
-    /// outputs. The chunks of each job are summarized in at most `cells` ranges.
-    pub async fn open_jobs(&self, cells: u32) -> Vec<OpenJob> {
-        self.ask(|reply| Command::OpenJobs(cells.max(1), reply)).await.unwrap_or_default()
-    }
-
-    /// Returns the open jobs in which the steps of this node's user run, with their progress.
-    pub async fn step_jobs(&self) -> Vec<(Manifest, Progress)> {
-        self.ask(Command::StepJobs).await.unwrap_or_default()
-    }
-
-    /// Explains why a job or one of its chunks is not finished. The most immediate cause comes
-    /// first. Returns none if there is no such job or chunk.
-    pub async fn diagnose(&self, job: JobId, chunk: Option<u32>) -> Option<Vec<Finding>> {
-        let (mut findings, segment) = self.ask(|to| Command::Diagnose(job, chunk, to)).await??;
-        let me = self.net.node();
-        let names = self.net.names().clone();
-        let complete = move || {
-            if let Some(segment) = segment {
-                ChunkLabels::new(segment).complete(&mut findings, me);
-            }
-            findings.into_iter().map(|found| found.with_names(&names)).collect()
+    /// Returns the jobs of this node's user that the node works on, with their files. Jobs of steps
+    /// and jobs that serve others are left out. With `cells`, the snapshots have the jobs' members, and
+    /// chunk maps with at most that number of ranges.
+    pub async fn open_jobs(&self, cells: Option<u32>) -> Vec<OpenJob> {
+        let query = JobQuery::all(JobScope::Own, cells.map_or(Detail::Counts, Detail::Map));
+        let observed = self.ask(|reply| Command::Snapshot(query, reply)).await.unwrap_or_default();
+        let mut handles = observed.handles;
+        let open = |snapshot: JobSnapshot| {
+            let (segment, progress) = handles.remove(&snapshot.job)?;
+            Some(OpenJob { segment, progress, snapshot })
         };
-        tokio::task::spawn_blocking(complete).await.ok()
+        observed.snapshot.jobs.into_iter().filter_map(open).collect()
     }
 
     /// Returns the limit of a job's speed, and the gain from its peers. The job is open at this
@@ -428,15 +438,6 @@ impl Node {
     pub async fn only_with(&self, peers: impl IntoIterator<Item = NodeId>) {
         // A node that has ended announces nothing.
         let _ = self.commands.send(Command::OnlyWith(peers.into_iter().collect())).await;
-    }
-
-    /// Returns the outcomes of recently ended jobs, newest first. The jobs were submitted from this
-    /// node's home folder.
-    ///
-    /// # Errors
-    /// Returns an error if the home's database cannot be read.
-    pub fn outcomes(&self) -> Result<Vec<JobOutcome>, StoreError> {
-        outcomes(&self.home)
     }
 
     /// Leaves all jobs, informs the peers, and stops the node. Running chunks may finish, even if

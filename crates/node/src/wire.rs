@@ -345,7 +345,7 @@ pub enum Direct {
         /// Bytes that the step has printed, if there are any.
         pieces: Pieces,
     },
-    /// Preview of a long output of a placed step, for the author's node.
+    /// Preview of a long output of a trusted step, for the author's node.
     Made {
         /// Identifier of the job.
         job: JobId,
@@ -354,7 +354,7 @@ pub enum Direct {
         /// Name and ends of the output.
         preview: Preview,
     },
-    /// Short output of a placed step, which its receipt follows. The author's node then need not ask for it.
+    /// Short output of a trusted step, which its receipt follows. The author's node then need not ask for it.
     Brought {
         /// Identifier of the job.
         job: JobId,

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use essaim_jobs::{Diagnostic, Manifest};
 use essaim_node::{
-    ChunkLabels, Fold, Segment, bound_fields, bound_lines, doubt, earlier_bound, mounted,
-    own_bound, sandbox, spec,
+    ChunkLabels, Fold, JobSnapshot, Segment, bound_fields, bound_lines, doubt, earlier_bound,
+    mounted, own_bound, sandbox, spec,
 };
 use essaim_service::control::JobSummary;
 use essaim_service::report::format::{chunk, counts};
@@ -109,8 +109,12 @@ impl Attaching {
             let notes = Remembered::of(&files).with_output(&output);
             notes.store(&reporter, service.home().dir(), job.id);
         }
-        let mut summary = JobSummary::new(job.id, &job.manifest, &job.progress.borrow(), true);
-        summary.failed = job.outputs.failed().len() as u32;
+        let summary = JobSummary {
+            name: job.manifest.description.name.clone(),
+            sealed: job.progress.borrow().sealed,
+            failed: job.outputs.failed().len() as u32,
+            ..JobSummary::from(&JobSnapshot::new(job.id, &job.manifest))
+        };
         let here =
             counts(summary.chunks.into(), summary.sealed.into(), summary.failed.into(), "here");
         reporter.report(format!("essaim: {}: {here}", summary.name), "attached", json!(summary));

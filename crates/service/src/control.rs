@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use essaim_jobs::JobId;
-use essaim_node::{Excerpt, Finding, JobOutcome, LogReader, Snapshot, Timeline};
+use essaim_node::{Excerpt, JobQuery, LogReader, Snapshot, Timeline};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
@@ -40,34 +40,15 @@ pub async fn lending(home: &Path, request: LendingRequest) -> io::Result<Option<
     }
 }
 
-/// Returns a snapshot of the node, with the members and chunks of each job.
-pub async fn snapshot(home: &Path) -> io::Result<Option<Snapshot>> {
-    ask(home, Call::Snapshot).await
-}
-
-/// Lists the unfinished jobs of the node's user, also those that nobody waits for.
-pub async fn jobs(home: &Path) -> io::Result<Option<Vec<JobSummary>>> {
-    ask(home, Call::Jobs).await
-}
-
-/// Lists the outcomes of the user's most recent jobs, newest first.
-pub async fn outcomes(home: &Path) -> io::Result<Option<Vec<JobOutcome>>> {
-    ask(home, Call::Outcomes).await
+/// Returns a snapshot of the node, and of the jobs that a query selects.
+pub async fn snapshot(home: &Path, query: JobQuery) -> io::Result<Option<Snapshot>> {
+    ask(home, Call::Snapshot(query)).await
 }
 
 /// Cancels a job of the user that the node works on, and tells the command that follows it.
 pub async fn cancel(home: &Path, job: JobId) -> io::Result<Option<()>> {
     let is_cancelled = ask(home, Call::CancelFollowed(job)).await?;
     Ok((is_cancelled == Some(true)).then_some(()))
-}
-
-/// Returns the reasons why a job or one of its chunks makes no progress, the most immediate first.
-pub async fn explain(
-    home: &Path,
-    job: JobId,
-    chunk: Option<u32>,
-) -> io::Result<Option<Vec<Finding>>> {
-    ask(home, Call::Explain(job, chunk)).await
 }
 
 /// Passes a request about the link for volunteers to the command that runs the node.

@@ -6,10 +6,11 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use coordinator_free::message::Reason;
-use essaim_jobs::{BlobId, JobId, Manifest, NodeId};
+use essaim_jobs::{BlobId, JobId, NodeId};
 use essaim_net::{Found, SwarmName};
 use essaim_node::{
-    CoreClaim, Job, LendingLimit, NewJob, Node, Progress, SubmitError, Whose, runs_here,
+    CoreClaim, Detail, Job, JobQuery, JobScope, LendingLimit, NewJob, Node, Snapshot, SubmitError,
+    Whose, jobs_of_home, runs_here,
 };
 use essaim_store::SavedJob;
 use futures::future::{BoxFuture, Either};
@@ -22,7 +23,7 @@ use super::{blocking, storage};
 use crate::remote::Hosts;
 use crate::report::{Error, labels};
 use crate::socket::{Connection, Server};
-use crate::status::{JobSummary, NodeStatus};
+use crate::status::NodeStatus;
 
 /// Timeout for connecting to the peers that work on a discarded job, and for its end afterwards.
 const PEERS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -155,10 +156,7 @@ impl Host {
             | Call::Page(_)
             | Call::Invitation(_) => reply_in_json(None::<()>),
             Call::Lending(request) => reply_in_json(self.lending(request).await),
-            Call::Snapshot => reply_in_json(Some(node.snapshot().await)),
-            Call::Jobs => reply_in_json(Some(self.unfinished_jobs().await)),
-            Call::Outcomes => reply_in_json(Some(node.outcomes().unwrap_or_default())),
-            Call::Explain(job, chunk) => reply_in_json(node.diagnose(job, chunk).await),
+            Call::Snapshot(query) => reply_in_json(Some(self.snapshot(query).await)),
             Call::CancelFollowed(job) => reply_in_json(Some(self.cancel_followed(job).await)),
             Call::Home(call) => blocking(|| storage::answer(node.home(), call)),
             Call::Cancel(job) => {
@@ -241,29 +239,30 @@ impl Host {
         let _ = tokio::time::timeout(PAUSE_TIMEOUT, changed).await;
     }
 
-    async fn unfinished_jobs(&self) -> Vec<JobSummary> {
-        let saved = self.node.saved_jobs().await.unwrap_or_default();
-        let running = self.running_jobs().await;
-        let summary = |(manifest, progress): &(Manifest, Progress)| {
-            let job = manifest.id();
-            let is_followed = running.contains(&job) || self.is_held(job);
-            let summary = JobSummary::new(job, manifest, progress, is_followed);
-            JobSummary { chunks: progress.chunks, ..summary }
-        };
-        saved.iter().chain(&self.node.step_jobs().await).map(summary).collect()
+    /// Describes the node, and the jobs that a query selects, whether they run or not.
+    async fn snapshot(&self, query: JobQuery) -> Snapshot {
+        let mut snapshot = self.node.snapshot(query.clone()).await;
+        if query.scope == JobScope::Own {
+            let running = snapshot.jobs.clone();
+            let is_held = |job| self.is_held(job);
+            match blocking(|| jobs_of_home(self.node.home(), &query, running, is_held)) {
+                Ok(all) => snapshot.jobs = all,
+                Err(error) => tracing::warn!(%error, "the stored jobs cannot be read"),
+            }
+        }
+        snapshot
     }
 
-    /// Returns the identifiers of the user's jobs that the node works on.
-    async fn running_jobs(&self) -> Vec<JobId> {
-        let with_steps = self.node.step_jobs().await.into_iter().map(|(manifest, _)| manifest.id());
-        let others = self.node.open_jobs(1).await.into_iter().map(|job| job.segment.manifest.id());
-        others.chain(with_steps).collect()
+    /// True if the node works on a job of its user.
+    async fn is_running(&self, job: JobId) -> bool {
+        let query = JobQuery::one(job, JobScope::Own, Detail::Counts);
+        !self.node.snapshot(query).await.jobs.is_empty()
     }
 
     /// Cancels a job, and tells the client that follows it. Returns false if the node does not work on it.
     async fn cancel_followed(&self, job: JobId) -> bool {
         let is_told = lock(&self.jobs).get(&job).is_some_and(|held| held.cancel.send(()).is_ok());
-        let is_running = is_told || self.running_jobs().await.contains(&job);
+        let is_running = is_told || self.is_running(job).await;
         if is_running {
             self.node.cancel(job).await;
         }
@@ -485,6 +484,20 @@ impl Host {
         !first.await
     }
 
+    /// Returns the error for work that only hosts can do, when none of them has a worker. It repeats the last message about
+    /// them, so a door that has printed that one need not print anything more.
+    pub fn no_host(&self) -> Error {
+        let failure = lock(&self.hosts).last().and_then(Hosts::last_failure);
+        failure.unwrap_or_else(|| Error::new("essaim has left all hosts", "run the command again"))
+    }
+
+    /// Tries the hosts that have failed again, unless a client is using the node.
+    pub fn retry_hosts(&self) {
+        if self.reservations.try_write().is_ok() {
+            lock(&self.hosts).iter().for_each(Hosts::retry);
+        }
+    }
+
     /// True if a worker that this node starts may still join.
     pub fn expects_hosts(&self) -> bool {
         lock(&self.hosts).iter().any(Hosts::is_starting)
@@ -520,7 +533,7 @@ impl Host {
         for job in jobs {
             self.node.detach(job, Duration::ZERO).await;
         }
-        while !self.node.open_jobs(1).await.is_empty() {
+        while !self.node.open_jobs(None).await.is_empty() {
             tokio::time::sleep(POLL).await;
         }
     }

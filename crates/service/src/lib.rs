@@ -28,8 +28,8 @@ use std::time::Duration;
 use essaim_jobs::{JobId, NodeId};
 use essaim_net::SwarmName;
 use essaim_node::{
-    Bottleneck, Engagement, Excerpt, Finding, Job, LogReader, NewJob, Node, Person, StepEnd,
-    StepNews, SubmitError, WorkReport,
+    Bottleneck, Detail, Engagement, Excerpt, Finding, Job, JobQuery, JobScope, LogReader, NewJob,
+    Node, Person, Snapshot, StepEnd, StepNews, SubmitError, WorkReport,
 };
 use serde::de::DeserializeOwned;
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -137,8 +137,7 @@ impl Service {
         host.add_hosts(hosts);
         host.node.expect_hosts(starting).await;
         if self.cores() == 0 && !first.await {
-            let hint = "see the messages about the hosts, or let this machine's cores work, too";
-            return Err(Error::new("essaim has started on no host", hint));
+            return Err(host.no_host());
         }
         Ok(())
     }
@@ -416,8 +415,9 @@ impl Service {
 
     /// Returns the reasons why a job that the node works on makes no progress.
     pub async fn explain(&self, job: JobId) -> Vec<Finding> {
-        let found: Option<Json<_>> = self.ask(Call::Explain(job, None)).await.unwrap_or(None);
-        found.map_or_else(Vec::new, |Json(findings)| findings)
+        let query = JobQuery::one(job, JobScope::Running, Detail::Findings(None));
+        let answer: Option<Json<Snapshot>> = self.ask(Call::Snapshot(query)).await.unwrap_or(None);
+        answer.map_or_default(|Json(snapshot)| snapshot.into_findings())
     }
 
     /// Returns the logs of a job that a reader has not seen.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use coordinator_free::io::Notice;
 use essaim_jobs::step::Step;
 use essaim_jobs::{BlobId, BlobRef, Description, FailureNote, JobId, NodeId, decode, encode};
-use essaim_node::{End, LogReader, NewJob, Progress, StepEnd, StepNews, SubmitError};
+use essaim_node::{End, JobQuery, LogReader, NewJob, Progress, StepEnd, StepNews, SubmitError};
 use essaim_store::{
     ChunkSizeKey, Code, Draft, DraftParcel, Home, IndexPart, JobFiles, StoreError, StoredChunkSize,
 };
@@ -115,10 +115,7 @@ impl<'de, T: DeserializeOwned> Deserialize<'de> for Json<T> {
 pub enum Call {
     About,
     Lending(LendingRequest),
-    Snapshot,
-    Jobs,
-    Outcomes,
-    Explain(JobId, Option<u32>),
+    Snapshot(JobQuery),
     /// Cancels a job that another command may follow. The reply is false if the node does not work on it.
     CancelFollowed(JobId),
     Home(HomeCall),
@@ -157,10 +154,7 @@ impl Call {
         matches!(
             self,
             Call::Lending(_)
-                | Call::Snapshot
-                | Call::Jobs
-                | Call::Outcomes
-                | Call::Explain(..)
+                | Call::Snapshot(_)
                 | Call::CancelFollowed(_)
                 | Call::Home(_)
                 | Call::Logs(_)

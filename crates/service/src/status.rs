@@ -1,11 +1,11 @@
-//! State of a node and of its user's jobs, as commands and the HTTP API show them. They print these
-//! types as JSON, so a field's name is part of what scripts rely on.
+//! JSON forms of a node's status and of a job's snapshot, as commands and the HTTP API print them. A
+//! field's name is part of what scripts rely on.
 
 use std::path::Path;
 
-use essaim_jobs::{Diagnostic, JobId, Manifest};
-use essaim_node::{JobStatus, LendingLimit, Node, Progress, Reachability, Status};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use essaim_jobs::{Diagnostic, JobId};
+use essaim_node::{JobSnapshot, LendingLimit, Node, Reachability, Status};
+use serde::{Deserialize, Serialize, Serializer};
 use utoipa::ToSchema;
 
 /// Status of a node that lends cores, as printed by `essaim status --json`.
@@ -116,23 +116,23 @@ pub struct JobLending {
     pub forgotten_in_seconds: Option<u64>,
 }
 
-impl From<&JobStatus> for JobLending {
-    fn from(job: &JobStatus) -> JobLending {
+impl From<&JobSnapshot> for JobLending {
+    fn from(JobSnapshot { name, activity, .. }: &JobSnapshot) -> JobLending {
         JobLending {
-            name: job.name.clone(),
-            held: job.held,
-            running: job.running,
-            percents: job.percents.clone(),
-            forgotten_in_seconds: job.forgotten_in.map(|left| left.as_secs()),
+            name: name.clone(),
+            held: activity.held,
+            running: activity.running,
+            percents: activity.percents.clone(),
+            forgotten_in_seconds: activity.forgotten_in.map(|left| left.as_secs()),
         }
     }
 }
 
 /// Summary of a submitted job: its name, size and progress.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct JobSummary {
     /// Identifier of the job.
-    #[serde(with = "hex")]
+    #[serde(serialize_with = "hex")]
     #[schema(value_type = String)]
     pub job: JobId,
     /// Human-readable name of the job.
@@ -153,40 +153,25 @@ pub struct JobSummary {
     pub followed: bool,
 }
 
-impl JobSummary {
-    /// Creates the summary of a job with the given progress. `followed` is true if this process
-    /// waits for the results of the job.
-    #[must_use]
-    pub fn new(job: JobId, manifest: &Manifest, progress: &Progress, followed: bool) -> JobSummary {
+impl From<&JobSnapshot> for JobSummary {
+    fn from(job: &JobSnapshot) -> JobSummary {
         JobSummary {
-            job,
-            name: manifest.description.name.clone(),
-            chunks: manifest.chunks,
-            first_chunk: manifest.description.first_chunk,
-            sealed: progress.sealed,
-            failed: progress.given_up,
-            created_ms: manifest.created_ms,
-            seed: manifest.description.seed_text(),
-            followed,
+            job: job.job,
+            name: job.name.clone(),
+            chunks: job.chunks,
+            first_chunk: job.first_chunk,
+            sealed: job.sealed,
+            failed: job.failed,
+            created_ms: job.created_ms,
+            seed: job.seed.clone(),
+            followed: job.is_followed(),
         }
     }
 }
 
-/// JSON form of a job's identifier: 64 hexadecimal digits.
-mod hex {
-    use serde::de::Error;
-
-    use super::{Deserialize, Deserializer, JobId, Serializer};
-
-    pub fn serialize<S: Serializer>(job: &JobId, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(job)
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<JobId, D::Error> {
-        let text = String::deserialize(deserializer)?;
-        JobId::parse(&text)
-            .ok_or_else(|| D::Error::custom("a job's identifier has 64 hexadecimal digits"))
-    }
+/// Serializes a job's identifier as 64 hexadecimal digits.
+fn hex<S: Serializer>(job: &JobId, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(job)
 }
 
 #[cfg(test)]
@@ -197,26 +182,19 @@ mod tests {
 
     #[test]
     fn a_job_is_named_by_its_hexadecimal_identifier() {
-        let summary = JobSummary {
+        let job = JobSnapshot {
             job: JobId([0xab; 32]),
             name: "primes".into(),
             chunks: 3,
-            first_chunk: 0,
             sealed: 2,
             failed: 1,
             created_ms: 7,
-            seed: None,
-            followed: true,
+            ..JobSnapshot::default()
         };
-        let mut json = json!({
+        let json = json!({
             "job": "ab".repeat(32), "name": "primes", "chunks": 3, "first_chunk": 0, "sealed": 2,
             "failed": 1, "created_ms": 7, "seed": null, "followed": true,
         });
-        assert_eq!(serde_json::to_value(&summary).unwrap(), json);
-        assert_eq!(serde_json::from_value::<JobSummary>(json.clone()).unwrap(), summary);
-        for bad in ["", "abc", &"é".repeat(32), &"0g".repeat(32)] {
-            json["job"] = bad.into();
-            assert!(serde_json::from_value::<JobSummary>(json.clone()).is_err(), "{bad}");
-        }
+        assert_eq!(serde_json::to_value(JobSummary::from(&job)).unwrap(), json);
     }
 }

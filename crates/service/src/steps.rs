@@ -29,6 +29,7 @@ const ORDER_BYTES: usize = 64;
 
 /// Keeps the node for a client that prepares a step, until that closes the connection.
 pub async fn reserve(host: &Host, mut client: Connection) -> io::Result<()> {
+    host.retry_hosts();
     let _reservation = host.reservations.read().await;
     send(&mut client, &reply(Ok(!host.is_leaving()))).await?;
     tokio::select! {
@@ -169,13 +170,10 @@ async fn tell(client: &mut Connection, news: StepNews) {
 }
 
 /// Returns the error for a step that all machines refuse.
-fn refusal(news: &StepNews) -> Option<Error> {
+fn refusal(host: &Host, news: &StepNews) -> Option<Error> {
     let StepNews::Waiting { reasons, is_refused: true, .. } = news else { return None };
     if reasons.is_empty() {
-        return Some(Error::new(
-            "essaim has started on no host",
-            "see the messages about the hosts",
-        ));
+        return Some(host.no_host());
     }
     let text = StepNews::with_reasons("no machine runs the step", reasons);
     Some(Error::new(text.message, text.hint))
@@ -306,7 +304,7 @@ async fn follow(
         tokio::select! {
             biased;
             Some(next) = heard.recv() => {
-                if let Some(error) = refusal(&next)
+                if let Some(error) = refusal(host, &next)
                     && !host.expects_hosts()
                 {
                     return Err(error);

@@ -133,6 +133,12 @@ impl SealedOutput {
         Ok(Some((status, ending.part(1, u64::MAX))))
     }
 
+    /// True if the output is that of a step whose command has ended with a status other than 0.
+    #[must_use]
+    pub fn has_failed_command(&self) -> bool {
+        matches!(self.ending(), Ok(Some((1.., _))))
+    }
+
     /// Returns the entry with a path in the archive of the output.
     pub fn entry(&self, path: &str) -> io::Result<Option<Blob>> {
         let all = if self.failed { Vec::new() } else { entries(&self.bytes)? };

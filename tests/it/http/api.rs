@@ -2,7 +2,9 @@
 
 use std::io::Write;
 
-use essaim_test_support::{Worker, World, guest, process, run, submitted, until, wait_for};
+use essaim_test_support::{
+    Worker, World, guest, large_program, process, run, submitted, tell, until, wait_for,
+};
 use serde_json::{Value, json};
 
 use essaim_test_support::http::{Response, Server};
@@ -222,6 +224,31 @@ fn a_lending_node_shows_its_terms_and_obeys_the_page() {
     server.post("/node/pause");
     assert_eq!(run(&mut world.author("status"), b"").well().values()[0]["paused"], true);
     assert_eq!(server.post("/node/resume")["paused"], false);
+}
+
+#[test]
+fn a_paused_node_is_explained_as_paused_and_not_as_compiling() {
+    let world = World::new("http-paused");
+    let home = world.dir.path().join("author");
+    let server = Server::new(&world);
+    server.post("/node/pause");
+    let program = server.upload("large.wat", large_program().as_bytes());
+    let request = json!({ "program": program, "range": "0..1" }).to_string();
+    let job = server.call("POST", "/jobs", request.as_bytes()).json(201);
+    let path = format!("/jobs/{}", job["job"].as_str().unwrap());
+
+    let on_page = server.get(&format!("{path}/explain"));
+    assert_eq!(column(&on_page, "cause"), json!(["paused"]), "{on_page}");
+    let explained = tell(&world, "explain", &home);
+    let top = tell(&world, "top", &home);
+    let member = &top["jobs"][0]["members"][0];
+    for reason in [&on_page[0]["words"], &explained["words"], &member["delay"]] {
+        assert_eq!(reason, "paused by its owner");
+    }
+
+    server.post("/node/resume");
+    assert_ne!(server.get(&format!("{path}/explain"))[0]["cause"], "paused");
+    assert_eq!(server.ended(&path)["state"], "done");
 }
 
 #[cfg(linux)]

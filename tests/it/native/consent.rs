@@ -22,7 +22,7 @@ fn joining_says_what_the_key_allows_and_needs_a_private_swarm() {
     let ran = run(world.alone("join").args(["--native", "--allow-all", "--for", "1s"]), b"");
     let said = ran.well().stderr;
     assert!(
-        said.contains("which can do all that its user can") && !said.contains("Landlock"),
+        said.contains("it can do all that its user can") && !said.contains("Landlock"),
         "{said}"
     );
 }

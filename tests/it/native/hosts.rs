@@ -58,7 +58,7 @@ impl Pipeline {
         let mut pipeline = Pipeline::in_world(private(), 0, &[]);
         let folder = pipeline.world.dir.path().to_owned();
         let home = pipeline.host();
-        for name in ["host/bin", "host/scratch", "host/.config/essaim", "client/bin"] {
+        for name in ["host/bin", "host/scratch", "host/.config/essaim", "client/bin", "devices"] {
             fs::create_dir_all(folder.join(name)).unwrap();
         }
         fs::copy(pipeline.world.swarm(), home.join("key")).unwrap();
@@ -72,10 +72,12 @@ impl Pipeline {
             compile("system", &[], &home.join("bin/system"));
         }
         let systems: String = systems.iter().map(|name| format!("system {name} ")).collect();
+        // Without udev, only root may open this machine's own device.
+        let fuse = "mount -t tmpfs none ../devices; mknod -m 666 ../devices/fuse c 10 229; mount --bind ../devices/fuse /dev/fuse";
         let enter = format!(
             r#"#!/bin/sh
             cd {home:?}; exec env -i HOME="$PWD" PATH="$PWD/bin:/usr/bin:/bin" ESSAIM_SCRATCH="$PWD/scratch" TMPDIR="$PWD/scratch" \
-                unshare --mount sh -ec '{mounts}
+                unshare --mount sh -ec '{fuse}; {mounts}
                 exec {systems}setpriv --reuid={USER} --regid={USER} --clear-groups "$@"' sh "$@""#
         );
         script(folder.join("client/bin/enter"), &enter);

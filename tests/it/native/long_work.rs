@@ -68,7 +68,8 @@ fn a_raised_time_limit_keeps_the_finished_chunks_with_the_option_that_the_hint_n
             &["a", "b"],
         )
     };
-    fails(&job(&["--timeout", "1s", "--cache"]), &["--timeout", "has --cache"]);
+    // The limit is in real time. On a busy machine, a shell needs seconds to get to its first command.
+    fails(&job(&["--timeout", "20s", "--cache"]), &["--timeout", "has --cache"]);
     fs::write(folder.join("go"), "").unwrap();
     assert_eq!(job(&["--timeout", "1h", "--cache"]).well().stdout, b"a\nb\n");
     assert_eq!(["a", "b"].map(|name| fs::read(folder.join(name)).unwrap().len()), [1, 2]);

@@ -6,7 +6,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
-use essaim_test_support::{Process, Ran, copy_env, essaim, run, script, until, with_signals};
+use essaim_test_support::{
+    Process, Ran, copy_env, essaim, process, run, script, until, with_signals,
+};
 use serde_json::Value;
 
 use super::hosts::{Part, compile, has_hosts};
@@ -14,7 +16,7 @@ use super::machines::USER;
 use super::pipeline::Pipeline;
 
 /// Lines for a shell, each with the number of the runs of `./do` and `gzip` in it that can be sent.
-const LINES: [(u64, &str); 31] = [
+const LINES: [(u64, &str); 34] = [
     (1, "./do 'echo out; echo err >&2; exit 7'; echo $?"),
     (1, "./do 'for n in 1 2 3; do echo o$n; echo e$n >&2; done' 2>&1 | cat"),
     (1, "./do 'for n in 1 2 3; do echo o$n; echo e$n >&2; done' >log 2>&1"),
@@ -42,6 +44,9 @@ const LINES: [(u64, &str); 31] = [
     ),
     (1, "true | { sleep 0.2; ./do 'cat; echo end'; }"),
     (1, "mkdir Temporary; ./do 'echo test' 3>Temporary/LastTest.log.tmp"),
+    (1, "cp /usr/bin/timeout ctest; ./ctest --foreground 600 ./do 'echo test' 4>&1 | cat"),
+    (0, "mkdir Temporary; ./do 'echo further >&4' 3>Temporary/LastTest.log.tmp 4>log"),
+    (1, "mkdir Temporary; script -qec \"./do 'echo test' 3>Temporary/LastTest.log.tmp\" /dev/null"),
     (0, "./do 'ls /tmp >/dev/null; echo dropped'"),
     (0, "./do yes | head -n 1"),
     (
@@ -232,20 +237,23 @@ fn a_high_number_of_jobs_does_not_overload_this_machine() {
     assert_eq!(pipeline.read("counts").lines().max(), Some("1"));
 }
 
+/// Returns the number of the long sleeps that the programs of a pipeline have begun.
+fn sleepers(pipeline: &Pipeline) -> usize {
+    let own = |id: &&str| {
+        fs::read_to_string(format!("/proc/{id}/environ"))
+            .is_ok_and(|all| all.contains(pipeline.world.dir.path().to_str().unwrap()))
+    };
+    let found = run(Command::new("pgrep").args(["-fx", "sleep 90[01]"]), b"");
+    String::from_utf8(found.stdout).unwrap().lines().filter(own).count()
+}
+
 #[test]
 fn a_signal_ends_a_sent_process_and_its_step() {
     on_each_login(|pipeline| {
         let line = "timeout 1 ./do 'sleep 900; touch late'; echo $?";
         assert_eq!(pipeline.compare(&["--always", "do"], line, &[]), 0);
         fs::write(pipeline.path("Makefile"), "%:\n\t./do 'sleep 901; touch $@'\n").unwrap();
-        let sleepers = || {
-            let own = |id: &&str| {
-                fs::read_to_string(format!("/proc/{id}/environ"))
-                    .is_ok_and(|all| all.contains(pipeline.world.dir.path().to_str().unwrap()))
-            };
-            let found = run(Command::new("pgrep").args(["-fx", "sleep 90[01]"]), b"");
-            String::from_utf8(found.stdout).unwrap().lines().filter(own).count()
-        };
+        let sleepers = || sleepers(pipeline);
         // If its children die before its handler runs, make itself ends with the status 2. So xargs gets the signal of the terminal.
         fs::write(pipeline.path("lines"), "sleep 901; touch late\n".repeat(6)).unwrap();
         let xargs = ["xargs", "-a", "lines", "-d", "\n", "-n", "1", "-P", "9", "./do"];
@@ -284,6 +292,35 @@ fn a_lost_machine_loses_no_target() {
         lines.sort();
         assert_eq!(lines, ["1", "2", "3", "4", "5", "6"], "{file}");
     }
+}
+
+#[test]
+fn a_sent_program_does_not_run_again_if_its_node_has_died() {
+    let pipeline = Pipeline::new(1);
+    pipeline.afresh(pipeline.by_hand("true"), &[]);
+    let line = "./do 'sleep 900; true'";
+    let mut build = Process(pipeline.spread(&["--always", "do"], line).spawn().unwrap());
+    until("the program has begun", || sleepers(&pipeline) == 1);
+    let [node] = pipeline.nodes()[..] else { panic!("{:?}", pipeline.nodes()) };
+    _ = process::signal(node, "KILL");
+    until("the build has ended", || build.try_wait().unwrap().is_some());
+    assert_eq!(build.wait().unwrap().code(), Some(125));
+    assert!(pipeline.read("../errors").contains("your running essaim has ended"));
+}
+
+#[test]
+fn the_logins_of_a_build_outlast_the_node_of_a_later_step() {
+    if !has_hosts() {
+        return;
+    }
+    let build = Pipeline::with_host(Part::Login, &[]);
+    assert_eq!(build.compare(&["--always", "do"], "./do true", &[]), 1);
+    let nodes = build.nodes();
+    let later = Pipeline::new(0);
+    later.run(&[], "true").well();
+    until("a later node has ended", || later.nodes().is_empty());
+    assert_eq!(nodes.len(), 1);
+    assert_eq!(build.nodes(), nodes);
 }
 
 #[test]
@@ -328,6 +365,10 @@ fn a_command_that_cannot_be_followed_or_started_says_why() {
     for (program, status) in [("no-such-make", 127), ("/etc/passwd", 126)] {
         let ran = run(pipeline.command("spread").arg(program), b"");
         assert!(ran.status == status && ran.stderr.contains(program), "{ran:?}");
+    }
+    for (program, hint) in [("CC=cc", "before `essaim`"), ("make -j 2 && ctest", "`sh -c`")] {
+        let ran = run(pipeline.command("spread").arg(program), b"");
+        assert!(ran.status == 127 && ran.stderr.contains(hint), "{ran:?}");
     }
     let words = ["echo", "-v", "--help", "--", ":::", "-S"];
     assert_eq!(

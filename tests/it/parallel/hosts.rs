@@ -67,8 +67,7 @@ fn compare_on(hosts: &str) {
     let Some(Lab(desk)) = &Lab::new(hosts).filter(|_| has_gnu_parallel()) else { return };
     desk.run("parallel true ::: 1 2 3 4").well();
     for line in EVERYDAY.lines() {
-        let messages = desk.compare(line.as_bytes());
-        assert!(!messages.contains("essaim"), "{line}: {messages}");
+        desk.compare_everyday(line);
     }
 }
 

@@ -111,6 +111,15 @@ impl Desk {
         assert_eq!(ours, self.effect(line, true).0, "{}\n{messages}", line.escape_ascii());
         messages
     }
+
+    /// Compares a line of [`EVERYDAY`]. essaim only names its failed job, which a line has if it calls `exit`.
+    #[track_caller]
+    fn compare_everyday(&self, line: &str) {
+        let messages = self.compare(line.as_bytes());
+        let expected = usize::from(line.contains("exit "));
+        assert_eq!(messages.matches("essaim").count(), expected, "{line}: {messages}");
+        assert_eq!(messages.matches("1 job has failed: ").count(), expected, "{line}: {messages}");
+    }
 }
 
 fn has_gnu_parallel() -> bool {
@@ -123,11 +132,34 @@ fn has_gnu_parallel() -> bool {
 }
 
 #[test]
-fn everyday_lines_do_what_they_do_with_gnu_parallel_and_say_nothing() {
+fn everyday_lines_do_what_they_do_with_gnu_parallel_and_name_only_failed_jobs() {
     let desk = Desk::new();
     for line in EVERYDAY.lines().take_while(|_| has_gnu_parallel()) {
-        assert!(!desk.compare(line.as_bytes()).contains("essaim"), "{line}");
+        desk.compare_everyday(line);
     }
+}
+
+#[test]
+fn the_last_message_names_the_values_that_have_failed() {
+    let desk = Desk::new();
+    for (line, said) in [
+        (
+            "parallel exit ::: 0 3 0 1",
+            "essaim: 2 jobs have failed: `3` (status 3), `1` (status 1)\n",
+        ),
+        (
+            "parallel 'kill -9 $$ #' ::: a ::: $'b\\ec'",
+            "essaim: 1 job has failed: `a b\\u001bc` (signal 9)\n",
+        ),
+        ("echo a | parallel --pipe false", "essaim: 1 job has failed: job 1 (status 1)\n"),
+        ("parallel --retries 2 'test -e {} || ! touch {}' ::: new", ""),
+        ("parallel --halt soon,fail=1 exit ::: 4", "essaim: this job has failed: exit 4\n"),
+    ] {
+        assert_eq!(desk.run(line).stderr, said, "{line}");
+    }
+    let many = desk.run("seq 200 | parallel false").stderr;
+    assert!(many.starts_with("essaim: 200 jobs have failed: `1` (status 1), `2` "), "{many}");
+    assert!(many.contains("`5` (status 1), and more\n  hint: --joblog"), "{many}");
 }
 
 #[test]

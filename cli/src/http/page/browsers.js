@@ -1,9 +1,8 @@
 // The card of the link with which volunteers lend their cores, and of these volunteers.
 
-import { API } from "./api.js";
 import { count, duration, number } from "./format.js";
 import { useCommand, useResource } from "./hooks.js";
-import { Badge, Card, Problem, Table } from "./parts.js";
+import { Badge, Card, Confirm, Download, Problem, Table } from "./parts.js";
 import { html, useState } from "./vendor/htm-preact.js";
 
 /**
@@ -30,7 +29,7 @@ const COLUMNS = [
   ["Volunteer", (tab) => html`<bdi>${tab.name}</bdi><small>${tab.device} · ${tab.address}</small>`],
   ["State", state, "corner"],
   ["Cores lent", (tab) => number(tab.cores)],
-  ["Chunks", (tab) => number(tab.accepted)],
+  ["Chunks since essaim started", (tab) => number(tab.accepted)],
   ["Checks", (tab) => `${number(tab.right)} right${tab.wrong ? `, ${number(tab.wrong)} wrong` : ""}`],
 ];
 
@@ -50,10 +49,7 @@ function Invitation({ link }) {
       <p>Scan the code, or open this link, and press Start:</p>
       <p><a href=${link.url} target="_blank" rel="noreferrer">${link.url}</a></p>
       <p class="soft">The link ends in ${duration(link.seconds_left)}. ${link.is_local && "Only this machine can open it."}</p>
-      <div class="buttons">
-        <a class="button" href="#/projector">Show on a projector</a>
-        <a class="button" href="${API}/invitation/thanks" download="">Save a page of thanks</a>
-      </div>
+      <div class="buttons"><a class="button" href="#/projector">Show on a projector</a></div>
     </div>
   </div>`;
 }
@@ -62,12 +58,15 @@ function Invitation({ link }) {
 export function useInvitation() {
   const { send, failure } = useCommand();
   const [version, setVersion] = useState(0);
-  /** @type {{ data?: { link: Link | null, tabs: Tab[], volunteers: Volunteer[], jobs: string[] } }} */
+  /** @type {{ data?: { link: Link | null, tabs: Tab[], volunteers: Volunteer[], jobs: string[], has_thanks: boolean } }} */
   const { data } = useResource("/invitation", /** @type {any} */ ({ everyMs: REFRESH_MS, version }));
-  const change = () => send(data?.link ? "DELETE" : "POST", "/invitation").then(() => setVersion(version + 1));
-  const button = html`<button class=${data?.link ? "danger" : "primary"} onClick=${change}>
-    ${data?.link ? "Revoke the link" : "Invite volunteers"}
-  </button>`;
+  const change = (/** @type {string} */ method) => () => send(method, "/invitation").then(() => setVersion(version + 1));
+  // The second click of a double click on the dialog would fall on this button.
+  const invite = (/** @type {MouseEvent} */ event) => event.detail < 2 && change("POST")();
+  const button = !data?.link ? html`<button class="primary" onClick=${invite}>Invite volunteers</button>`
+    : html`<${Confirm} label="Revoke the link" question="Revoke the link?" yes="Revoke it" no="Keep it" onConfirm=${change("DELETE")}>
+      All volunteers are sent away, and the link stops working. You can save the page of thanks until you make a new link.
+    <//>`;
   return { data, button, failure };
 }
 
@@ -78,6 +77,7 @@ export function Browsers() {
   return html`<${Card} title=${cores ? `Volunteers lend ${count(cores, "core")}` : "Volunteers"} tools=${button}>
     <${Problem} failure=${failure} />
     ${data.link && html`<${Invitation} link=${data.link} />`}
+    ${data.has_thanks && html`<div class="buttons"><${Download} kind="button" path="/invitation/thanks">Save a page of thanks<//></div>`}
     <p class="soft">
       Any phone or computer that opens the link works on your jobs. Whoever has it can read their programs and inputs.
       Computers in other networks find it after <code>essaim invite --internet</code>, on BitTorrent's public DHT, where

@@ -1,10 +1,10 @@
 // The drawer over a job's view, with a list of chunks or with the story of one chunk.
 
-import { API, firstBytes, request } from "./api.js";
+import { firstBytes, request } from "./api.js";
 import { Findings } from "./findings.js";
 import { NONE, count, machineName, number, runningTime, short, size } from "./format.js";
 import { useResource } from "./hooks.js";
-import { Badge, Choice, Dialog, Facts, Pending, Printed, Table } from "./parts.js";
+import { Badge, Choice, Dialog, Download, Facts, Pending, Printed, Table } from "./parts.js";
 import { chunkLink, chunksLink, go, jobLink } from "./route.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "./vendor/htm-preact.js";
 
@@ -96,7 +96,7 @@ function Story({ job, chunk }) {
   // For a finished chunk, the finding "done" only repeats the state and the standard error.
   const findings = story.findings.filter(({ cause }) => cause !== "done");
   const file = ({ path: name, bytes }) => html`<li>
-    <a href="${API}${path}/output?file=${encodeURIComponent(name)}" download=${name.split("/").at(-1)}>${name}</a>
+    <${Download} path="${path}/output?file=${encodeURIComponent(name)}" name=${name.split("/").at(-1)}>${name}<//>
     <small> ${size(bytes)}</small>
   </li>`;
   return html`<${Facts} rows=${rows} />
@@ -142,5 +142,5 @@ function Output({ path }) {
     ${!data ? html`<${Pending} resource=${resource} />`
       : !data.text ? html`<p class="soft">The program has printed nothing.</p>`
       : html`<${Printed} label="Output" text=${data.text} />
-        <p class="soft">${data.note} <a href=${API + path} download="">Download the chunk's output</a></p>`}`;
+        <p class="soft">${data.note} <${Download} path=${path}>Download the chunk's output<//></p>`}`;
 }

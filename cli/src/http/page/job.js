@@ -1,6 +1,5 @@
 // The view of one job: its figures, its buttons, and the cards that other modules draw.
 
-import { API } from "./api.js";
 import { Charts } from "./charts.js";
 import { ChunkDrawer } from "./chunks.js";
 import { warnings } from "./draft.js";
@@ -10,7 +9,7 @@ import { Gantt } from "./gantt.js";
 import { useCommand, useResource, useUnchanged } from "./hooks.js";
 import { JobState, timeLeft, timeTaken } from "./jobs.js";
 import { ChunkMap } from "./map.js";
-import { Card, Confirm, Empty, Pending, Problem, Prose, Tile, Title } from "./parts.js";
+import { Card, Confirm, Download, Empty, Pending, Problem, Prose, Tile, Title } from "./parts.js";
 import { Result } from "./result.js";
 import { chunksLink, go } from "./route.js";
 import { Summary } from "./summary.js";
@@ -38,7 +37,7 @@ export function JobView({ node, job, path, query }) {
   // With its key, the card keeps its picture when it moves to the top.
   const result = map.data && html`<${Result} key="result" job=${job} />`;
   return html`<${Title} text=${job.name} about=${about} badge=${badge}>
-      <${Buttons} node=${node} job=${job} gone=${gone} send=${command.send} />
+      <${Buttons} node=${node} job=${job} activity=${activity.data} send=${command.send} />
     <//>
     <${Problem} failure=${command.failure} />
     ${warnings.use()[job.job]?.map((text) => html`<p class="note" role="status"><${Prose} text=${text} /></p>`)}
@@ -54,17 +53,18 @@ export function JobView({ node, job, path, query }) {
     ${path[0] === "chunks" && html`<${ChunkDrawer} job=${job} chunk=${path[1]} query=${query} />`}`;
 }
 
-function Buttons({ node, job, gone, send }) {
+function Buttons({ node, job, activity, send }) {
   const path = `/jobs/${job.job}`;
   const running = job.state === "running";
   const complete = job.state === "done" && !job.failed;
   // The download of a running job would occupy one of the browser's six connections until the job ends.
-  const download = !gone && !running && (complete || job.sealed > job.failed);
+  const hasOutput = activity?.reduces ? complete && activity.has_program : complete || job.sealed > job.failed;
+  const download = activity && !running && hasOutput;
   const removable = !running && job.state !== "detached" && job.stored && node.accepts_jobs;
   const remove = async () => (await send("DELETE", path)) && go("#/jobs");
   return html`
-    ${download && html`<a class="button ${complete ? "primary" : ""}" download=""
-      href="${API}${path}/output${complete ? "" : "?partial=true"}">Download ${complete ? "output" : "partial output"}</a>`}
+    ${download && html`<${Download} kind="button ${complete ? "primary" : ""}"
+      path="${path}/output${complete ? "" : "?partial=true"}">Download ${complete ? "output" : "partial output"}<//>`}
     ${running && html`<button onClick=${() => send("POST", `${path}/detach`)}
       title="Leave the job to the other machines">Detach</button>`}
     ${running && html`<${Confirm} label="Cancel job" question="Cancel this job?" yes="Cancel the job" no="Keep it running"

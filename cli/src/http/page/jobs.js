@@ -22,7 +22,7 @@ export function timeLeft(job) {
 
 /** Formats the time from the start of a job to its end. */
 export function timeTaken(job) {
-  return job.ended_ms == null ? NONE : runningTime(Math.max(job.ended_ms - job.created_ms, 0) / 1000);
+  return job.ended_ms > job.created_ms ? runningTime((job.ended_ms - job.created_ms) / 1000) : NONE;
 }
 
 function time(job) {

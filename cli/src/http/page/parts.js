@@ -1,5 +1,6 @@
 // Small components that several views use. All text becomes text nodes, so no string of a peer or a program is markup.
 
+import { API, request } from "./api.js";
 import { capitalized } from "./format.js";
 import { html, useLayoutEffect, useRef, useState } from "./vendor/htm-preact.js";
 
@@ -158,5 +159,26 @@ export function Confirm({ label, question, yes, no, onConfirm, children }) {
         <button onClick=${close}>${no}</button>
         <button class="danger primary" onClick=${confirm}>${yes}</button>
       </div>
+    <//>`}`;
+}
+
+/** Link that downloads `path` of the API. A browser gives no reason if a download is refused, so the link asks first. */
+export function Download({ path, name = "", kind, children }) {
+  const [failure, setFailure] = useState();
+  const click = async (event) => {
+    event.preventDefault();
+    try {
+      await (await request("GET", path)).body.cancel();
+      Object.assign(document.createElement("a"), { href: API + path, download: name }).click();
+    } catch (refusal) {
+      setFailure(refusal);
+    }
+  };
+  const close = () => setFailure();
+  return html`<a class=${kind} href=${API + path} download=${name} onClick=${click}>${children}</a>
+    ${failure && html`<${Dialog} label="The download has failed" kind="question" onClose=${close}>
+      <h2>The download has failed</h2>
+      <${Problem} failure=${failure} />
+      <div class="buttons"><button onClick=${close}>Close</button></div>
     <//>`}`;
 }

@@ -65,7 +65,7 @@ export function ProjectorView({ jobs }) {
     <div class="stage">
       <div class="tiles">
         <${Tile} value=${number(present.length)} label=${present.length === 1 ? "volunteer" : "volunteers"}>
-          with ${count(present.reduce((sum, it) => sum + it.cores, 0), "core")}
+          with ${count(present.reduce((sum, it) => sum + it.cores, 0), "core")}; the chunks below are of all jobs
         <//>
         ${job ? html`<${Speed} job=${job} />` : html`<${Tile} value="Ready" label="for the first job" />`}
       </div>

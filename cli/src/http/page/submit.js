@@ -12,6 +12,12 @@ const TRUST = [
   ["audit", "Check some results"],
   ["quorum", "Check all results"],
 ];
+/** Examples that are built into essaim, each with the fields that it needs. */
+const EXAMPLES = {
+  primes: { source: "range", range: "0..100_000_000", args: "" },
+  mandelbrot: { source: "range", range: "0..360", args: "640 360" },
+  wordcount: { source: "files", args: "" },
+};
 /** Number of files up to which a list names each file. */
 const LISTED = 8;
 
@@ -47,7 +53,12 @@ function Program({ fields: { program } }) {
       Drop a <code>.wasm</code>, <code>.wat</code> or <code>.py</code> file here
     <//>
     ${program ? html`<${Files} files=${[program]} onChange=${() => draft.update({ program: null })} />`
-      : html`<${Field} name="installed" label="Or an installed program" help="\`essaim programs\` lists their names." />`}
+      : html`<${Field} name="installed" label="Or an installed program" help="\`essaim programs\` lists their names." />
+        <div class="buttons examples" role="group" aria-label="Examples">
+          <small>Or an example:</small>
+          ${Object.entries(EXAMPLES).map(([installed, fields]) => html`<button type="button"
+            onClick=${() => draft.update({ installed, ...fields })}>${installed}</button>`)}
+        </div>`}
     <${Field} name="args" label="Arguments" placeholder="--seed {}"
       help="The program receives these words. \`{}\` stands for the value or the file of a chunk." />
   <//>`;

@@ -72,6 +72,8 @@ pub struct Activity {
     copies: u8,
     /// True if the program folds all outputs into one result.
     reduces: bool,
+    /// True if the job's program is still on this machine. A fold needs it.
+    has_program: bool,
     /// Time for which this node has worked on the job, in seconds; 0 if unknown.
     seconds: f64,
     /// Processor time of the chunks that were sealed in that time, in seconds; 0 if unknown.
@@ -165,12 +167,15 @@ pub async fn show_map(State(api): Shared, Path(path): Path<JobPath>) -> Reply<Ch
         let node = NodeId::parse(&member.peer)?;
         tally.workers.iter().position(|worker| worker.node == node)
     };
-    let holders: Vec<_> = snapshot.iter().flat_map(|job| &job.members).map(index).collect();
+    let holders: Vec<_> =
+        snapshot.iter().flat_map(|job| &job.activity.members).map(index).collect();
     let saved = (tally.given_up > 0).then(|| api.monitor.saved(job).ok()).flatten();
     let divided = saved.map(|saved| saved.divided()).unwrap_or_default();
     let cell = |(at, range): (u32, &Range)| {
-        let mut counts =
-            snapshot.and_then(|job| job.cells.get(at as usize)).cloned().unwrap_or_default();
+        let mut counts = snapshot
+            .and_then(|job| job.activity.cells.get(at as usize))
+            .cloned()
+            .unwrap_or_default();
         counts.chunks = width.min(chunks - at * width);
         counts.holder = counts.holder.and_then(|member| *holders.get(member)?);
         let is_here = |chunk: &&u32| chunk.saturating_sub(first_chunk) / width == at;
@@ -215,7 +220,7 @@ pub async fn show_activity(State(api): Shared, Path(path): Path<JobPath>) -> Rep
         let now = record
             .snapshot
             .iter()
-            .flat_map(|job| &job.members)
+            .flat_map(|job| &job.activity.members)
             .find(|member| member.peer == machine.peer);
         let MemberSnapshot { alive, cores, running, held, rate, delay, .. } =
             now.cloned().unwrap_or_default();
@@ -234,6 +239,7 @@ pub async fn show_activity(State(api): Shared, Path(path): Path<JobPath>) -> Rep
         },
         copies: options.copies,
         reduces: options.reduces,
+        has_program: tokio::task::block_in_place(|| api.monitor.saved(job).is_ok()),
         seconds: tally.seconds,
         cpu_seconds: tally.cpu_micros as f64 / 1e6,
         bottleneck,

@@ -3,7 +3,10 @@
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use essaim_jobs::printable;
-use essaim_node::{Cause, ChunkLabels, Excerpt, Finding, LogReader, Segment};
+use essaim_node::{
+    Cause, ChunkLabels, Detail, Excerpt, Finding, JobQuery, JobScope, LogReader, Segment,
+    finding_of_output,
+};
 use essaim_run::{Lines, stream_name};
 use essaim_service::control::JobSummary;
 use essaim_store::{SealedOutput, Written};
@@ -302,7 +305,9 @@ async fn explain(
     let node = &api.monitor.node;
     let id = job.summary.job;
     let index = chunk.map(|chunk| index_of(&job.summary, chunk)).transpose()?;
-    let mut findings = node.diagnose(id, chunk).await;
+    let query = JobQuery::one(id, JobScope::Running, Detail::Findings(chunk));
+    let running = node.snapshot(query).await.into_findings();
+    let mut findings = Some(running).filter(|findings| !findings.is_empty());
     if findings.is_none()
         && let Some(index) = index
     {
@@ -348,11 +353,6 @@ fn with_api_hint(found: Finding) -> Finding {
 async fn of_output(api: &Api, job: &JobSummary, index: u32) -> Option<Vec<Finding>> {
     let segment = api.monitor.segment(job.job).await.ok()?;
     let net = api.monitor.node.net();
-    tokio::task::block_in_place(|| {
-        let output =
-            segment.outputs.standing_for(index, segment.outputs.get(index)?).ok()?.pop()?;
-        let mut found = [Finding::of_output(index, &output, net.node())];
-        ChunkLabels::new(segment).complete(&mut found, net.node());
-        Some(found.map(|found| found.with_names(net.names())).into())
-    })
+    let found = tokio::task::block_in_place(|| finding_of_output(segment, index, net.node()))?;
+    Some(vec![found.with_names(net.names())])
 }

@@ -32,6 +32,9 @@ pub async fn fold(api: Arc<Api>, segment: Segment) -> Result<Blob, Problem> {
         let hint = "with from=0&partial=true, the outputs are not folded";
         return Err(Problem::conflict(message, hint));
     }
+    if let Some(folded) = api.take_folded(job) {
+        return Ok(folded);
+    }
     let is_stored = api.monitor.find(&job.to_string()).await?.stored;
     let permit = Arc::clone(&api.folds).acquire_owned().await;
     let stopper = Stopper::default();
@@ -69,6 +72,19 @@ pub async fn fold(api: Arc<Api>, segment: Segment) -> Result<Blob, Problem> {
     // The state of the job depends on the fold.
     shared.monitor.refresh().await;
     folded
+}
+
+/// Folds the outputs of a job that has just ended, so that the job fails if they cannot be folded. The result is kept
+/// for the request that usually follows.
+pub async fn try_fold(api: Arc<Api>, segment: Segment) {
+    let outputs = &segment.outputs;
+    if segment.manifest.description.options.reduces && outputs.failed().is_empty() {
+        let job = segment.manifest.id();
+        // The fold records its failure.
+        if let Ok(folded) = fold(Arc::clone(&api), segment).await {
+            api.keep_folded(job, folded);
+        }
+    }
 }
 
 /// Stops a fold when its client has gone.

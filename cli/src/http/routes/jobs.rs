@@ -11,6 +11,7 @@ use essaim_service::control;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
+use super::fold::try_fold;
 use super::{JobPath, Reply, Shared};
 use crate::http::api::{Api, to_the_end};
 use crate::http::problem::Problem;
@@ -101,7 +102,7 @@ pub async fn attach_job(State(api): Shared, Path(path): Path<JobPath>) -> Reply<
         api.left(job).await;
         let service = &api.monitor.service;
         let opened = service.attach(job).await.map(|job| run::follow(service, job, None));
-        api.keep(opened).await.map(Json)
+        api.keep(opened, try_fold).await.map(Json)
     })
     .await
 }
@@ -132,6 +133,7 @@ pub async fn remove_job(
         if info.stored {
             tokio::task::block_in_place(|| api.monitor.node.forget(job))
                 .map_err(|error| Problem::of_disk(&error))?;
+            api.take_folded(job);
             api.monitor.remove(job).await;
         }
         Ok(StatusCode::NO_CONTENT)

@@ -16,7 +16,7 @@ use essaim_base::blob::{Blob, PIECE};
 use essaim_base::saved::format::extension;
 use essaim_jobs::printable_line;
 use essaim_node::Segment;
-use essaim_store::SealedOutput;
+use essaim_store::{PeopleFiles, SealedOutput};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -154,14 +154,19 @@ pub async fn read_preview(
     Path(path): Path<JobPath>,
 ) -> Result<Vec<u8>, Problem> {
     let job = api.monitor.find(&path.job).await?.summary.job;
-    let segment = api.monitor.segment(job).await;
+    let node = &api.monitor.node;
+    let segment = match api.monitor.segment(job).await {
+        Ok(segment) => Some(segment),
+        Err(_) => node.tabs().latest_job().await.filter(|latest| latest.manifest.id() == job),
+    };
+    let files = PeopleFiles::of(node.home().dir());
     let mut all = api.previews.lock().await;
     let mut preview = all
         .extract_if(.., |preview| preview.job == job)
         .next()
         .unwrap_or_else(|| Preview::new(job, PREVIEW_SIDE));
     // The picture stays when the files of the job are gone.
-    if let Ok(Segment { outputs, .. }) = segment {
+    if let Some(Segment { outputs, .. }) = segment {
         let new = outputs.sealed().difference(&preview.seen);
         tokio::task::block_in_place(|| {
             for chunk in new.iter() {
@@ -171,6 +176,8 @@ pub async fn read_preview(
                 preview.add(&outputs, chunk);
             }
         });
+    } else if let Some(saved) = tokio::task::block_in_place(|| Preview::saved_bytes(&files, job)) {
+        return Ok(saved);
     }
     let bytes = preview.bytes.clone();
     all.insert(0, preview);

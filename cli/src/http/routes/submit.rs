@@ -20,8 +20,10 @@ use utoipa::ToSchema;
 use utoipa::openapi::schema::{ArrayBuilder, ObjectBuilder, SchemaType, Type};
 
 use super::Shared;
+use super::fold::try_fold;
 use super::uploads::{BODY_TIMEOUT, too_slow};
 use crate::args::job_options;
+use crate::examples;
 use crate::fail::Fail;
 use crate::http::api::{Api, to_the_end};
 use crate::http::problem::Problem;
@@ -62,7 +64,7 @@ pub struct NewJob {
 #[serde(deny_unknown_fields)]
 pub struct Program {
     /// Name of the file, such as `count.wasm` or `count.py`. Without a hash, it is the name of an
-    /// installed program, or with the option `native` that of a command. The node must have been
+    /// installed program or of an example, or with the option `native` that of a command. The node must have been
     /// started with `--native` for that.
     name: String,
     /// Hash of the uploaded file.
@@ -135,7 +137,7 @@ async fn submit(
     let submitted = plan.submit(service, None).await;
     let warnings = warnings.0.lock().unwrap_or_else(PoisonError::into_inner).take();
     let warnings = warnings.iter().flatten().map(|text| printable(&names.shorten(text))).collect();
-    Ok(JobInfo { warnings, ..api.keep(submitted).await? })
+    Ok(JobInfo { warnings, ..api.keep(submitted, try_fold).await? })
 }
 
 /// Warnings about a job; `None` once it is submitted.
@@ -210,7 +212,9 @@ fn installed(api: &Api, name: &str) -> Result<PathBuf, Problem> {
     let programs = Programs::of(api.named_home.as_deref()).ok();
     let found =
         programs.zip(name.parse::<ProgramName>().ok()).and_then(|(all, name)| all.find(&name));
-    let hint = "upload the program and give its hash; `essaim programs` lists the installed ones";
+    let example = || examples::file(name).map_err(|fail| Problem::of(StatusCode::CONFLICT, &fail));
+    let found = if found.is_some() { found } else { example()? };
+    let hint = "upload the program, or name one of `essaim programs`, or an example: mandelbrot, primes, wordcount";
     found.ok_or_else(|| {
         Problem::invalid(format!("no program {} is installed", printable_line(name)), hint)
     })

@@ -42,13 +42,13 @@ function device() {
 }
 
 /**
- * Returns what this tab has saved before a reload. A browser may forbid the storage.
+ * Returns what this browser has saved about the link, and if this tab was working. A browser may forbid the storage.
  * @returns {{ key?: string, name?: string, isNamed?: boolean, isUntold?: boolean, cores?: string, isOn?: boolean, given?: Crew["given"],
  *   standing?: { chunks: number, number: number } }}
  */
 function recall() {
   try {
-    return JSON.parse(sessionStorage.getItem(location.pathname) ?? "{}");
+    return { ...JSON.parse(localStorage.getItem(location.pathname) ?? "{}"), isOn: sessionStorage.getItem(location.pathname) === "true" };
   } catch {
     return {};
   }
@@ -56,15 +56,21 @@ function recall() {
 
 function remember() {
   const form = { name: element("name").value, isNamed: element("named").checked, cores: element("cores").value };
+  const text = JSON.stringify({ ...form, isUntold, key, standing, given: crew.given });
   try {
-    sessionStorage.setItem(location.pathname, JSON.stringify({ ...form, isUntold, key, standing, given: crew.given, isOn: Boolean(connection) }));
+    sessionStorage.setItem(location.pathname, String(Boolean(connection)));
+    // A second tab in which nothing happens must not undo the counts of the one that works.
+    if (text !== remembered) localStorage.setItem(location.pathname, text);
+    remembered = text;
   } catch {
     // After a reload, this tab is a new volunteer.
   }
 }
 
+/** Text that this tab has saved last. */
+let remembered = "";
 const saved = recall();
-/** Secret by which the node recognizes this tab when it connects again. */
+/** Secret by which the node recognizes this browser when it connects again. */
 const key = saved.key ?? crypto.getRandomValues(new Uint32Array(4)).join("-");
 const crew = new Crew((reply, payload) => connection?.send(reply, payload));
 /** @type {Connection | undefined} */
@@ -139,7 +145,8 @@ function problem() {
   if (farewell) return FAREWELLS[farewell] ?? FAREWELLS.misbehaved;
   if (!isReachable && !connection?.isOpen) {
     const advice = connection ? "Keep this page open" : "Press Start, and keep this page open";
-    return `The inviting machine is away at the moment. ${advice}: it goes on by itself.`;
+    const reason = navigator.onLine ? "The inviting machine is away" : "This device is offline";
+    return `${reason} at the moment. ${advice}: it goes on by itself.`;
   }
   return connection && crew.obstacle ? `This browser cannot run the present job: ${crew.obstacle}` : "";
 }

@@ -1,13 +1,14 @@
 //! Admission of the held programs: to a free core here, or else to the node, which chooses a machine.
 
-use std::time::Instant;
-
 use futures::future::AbortHandle;
 
 use super::super::kinds::Kind;
 use super::super::sending::Sending;
 use super::program::{Program, Role, State};
 use super::{Build, REST};
+
+/// Part of a command's highest number of programs that may be missing at its limit, as a divisor. Their successors are starting.
+const LIMIT_MARGIN: usize = 8;
 
 /// Numbers of the programs that take cores.
 struct Load {
@@ -17,7 +18,6 @@ struct Load {
     trials: Vec<Option<String>>,
 }
 
-#[derive(PartialEq)]
 enum Place {
     Here,
     Away,
@@ -25,6 +25,14 @@ enum Place {
 
 fn trial_key(program: &Program) -> Option<String> {
     (!program.is_own).then(|| program.key.clone())
+}
+
+/// Returns the number of short compilers that may go to other machines with `slots` cores. These have sources of the
+/// lengths in `sent`, and the first one that waits has the length `longest`.
+fn short_places(slots: usize, sent: &[u64], longest: u64) -> usize {
+    let long_sent = sent.iter().filter(|bytes| **bytes >= longest / 2).count();
+    let long_room = slots.div_ceil(2).saturating_sub(long_sent);
+    (2 * slots).saturating_sub(sent.len()).saturating_sub(long_room)
 }
 
 impl Build<'_> {
@@ -73,14 +81,29 @@ impl Build<'_> {
         }
     }
 
+    /// Moves the compilers with the shortest sources to the front of the queue, for the places that should get such.
+    ///
+    /// This machine does: it also serves the others, and a short source gains least from being sent. So do half of the others
+    /// while the command is at its limit of processes. It then starts its last programs soon, and those may be long, too.
+    fn bring_forward(&mut self, load: &Load) {
+        let demand = load.here + load.sent + self.waiting.len();
+        self.most_demand = self.most_demand.max(demand);
+        let is_at_limit = demand >= self.most_demand - self.most_demand / LIMIT_MARGIN;
+        let slots = self.slots.filter(|_| is_at_limit).unwrap_or(0);
+        let source = |process: &u32| self.programs[process].source_bytes;
+        let longest = self.waiting.front().map_or(0, source);
+        let sent = self.programs.values().filter(|program| matches!(program.state, State::Sent(_)));
+        let sent = Vec::from_iter(sent.map(|program| program.source_bytes));
+        let wanted = usize::from(load.here < self.cores) + short_places(slots, &sent, longest);
+        let compilers = self.waiting.iter().rev().take_while(|process| source(process) > 0);
+        let count = compilers.take(wanted).count();
+        self.waiting.rotate_right(count);
+    }
+
     /// Lets those held programs begin for which there is room. Returns the ones that are to be sent.
     pub fn admit(&mut self) -> Vec<Sending> {
         let mut load = self.load();
-        // This machine also serves the others, and a short source gains least from being sent.
-        let shortest = self.waiting.back().map(|process| &self.programs[process]);
-        if load.here < self.cores && shortest.is_some_and(|program| program.source_bytes > 0) {
-            self.waiting.rotate_right(1);
-        }
+        self.bring_forward(&load);
         let mut sendings = Vec::new();
         for behind in (0..self.waiting.len()).rev() {
             let Some(process) = self.waiting.pop_front() else { break };
@@ -88,24 +111,20 @@ impl Build<'_> {
             if matches!(program.role, Role::Trial | Role::Work) && program.kind == Kind::Other {
                 program.role = program.role_for(self.reputes.get(&program.key));
             }
-            let place = self.place(&program, &load, behind);
-            if place == Some(Place::Here) {
-                let is_busy = program.role != Role::Light;
-                load.here += usize::from(is_busy);
-                if program.role == Role::Trial {
-                    load.trials.push(trial_key(&program));
-                }
-                program.state = State::Here { is_busy };
-                program.since = Instant::now();
-                self.follower.resume(process, program.course());
-                if program.kind == Kind::Tracing {
+            match self.place(&program, &load, behind) {
+                Some(Place::Here) => {
+                    load.here += usize::from(program.role != Role::Light);
+                    if program.role == Role::Trial {
+                        load.trials.push(trial_key(&program));
+                    }
+                    self.begin_here(process, program);
                     continue;
                 }
-            } else if place == Some(Place::Away) {
-                load.sent += 1;
-                sendings.extend(self.send(process, &mut program));
-            } else {
-                self.waiting.push_back(process);
+                Some(Place::Away) => {
+                    load.sent += 1;
+                    sendings.extend(self.send(process, &mut program));
+                }
+                None => self.waiting.push_back(process),
             }
             self.programs.insert(process, program);
         }
@@ -128,5 +147,18 @@ impl Build<'_> {
             is_impatient,
             cancelling,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn short_compilers_get_the_places_that_are_not_kept_for_long_ones() {
+        assert_eq!(short_places(4, &[], 100), 6);
+        assert_eq!(short_places(4, &[200, 50, 9, 9, 9, 9, 9], 100), 1);
+        assert_eq!(short_places(4, &[200, 49, 9, 9, 9, 9, 9], 100), 0, "a long one has ended");
+        assert_eq!(short_places(0, &[], 100), 0);
     }
 }

@@ -71,7 +71,7 @@ impl Program {
     }
 
     /// Returns the way in which it runs here.
-    pub fn course(&self) -> Course {
+    fn course(&self) -> Course {
         match self.kind {
             Kind::Compiler => Course::Alone,
             Kind::Tracing => Course::Free,
@@ -147,13 +147,19 @@ impl Build<'_> {
             self.note_drivers(program.starter);
         }
         if program.runs_here() {
-            self.follower.resume(process, program.course());
+            self.begin_here(process, program);
         } else {
             self.enqueue(process, &program);
+            self.programs.insert(process, program);
         }
-        if program.runs_here() && kind == Kind::Tracing {
-            self.programs.remove(&process);
-        } else {
+    }
+
+    /// Lets a held process run its program on this machine. One that traces others is not followed any more.
+    pub(super) fn begin_here(&mut self, process: u32, mut program: Program) {
+        program.state = State::Here { is_busy: program.role != Role::Light };
+        program.since = Instant::now();
+        self.follower.resume(process, program.course());
+        if program.kind != Kind::Tracing {
             self.programs.insert(process, program);
         }
     }
@@ -175,9 +181,12 @@ impl Build<'_> {
         program.feeds_pipeline = heritage.files.get(1).zip(shell).is_some_and(|(output, shell)| {
             output.channel == Channel::Pipe && self.follower.output(shell) != Some(output.identity)
         });
-        let order = match Order::of(words, heritage, usual, is_compiler) {
+        let is_child_of_ctest =
+            program.starter.is_some_and(|starter| self.programs[&starter].short_name() == "ctest");
+        let order = match Order::of(words, heritage, usual, is_compiler, is_child_of_ctest) {
             _ if is_kept => Err("is named by --never"),
             _ if is_for_processor => Err("compiles for this machine's processor"),
+            Ok(_) if is_in_background && !is_compiler => Err("runs in the background"),
             order => order,
         };
         program.obstacle = order.as_ref().err().copied();

@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use coordinator_free::Supply;
 use essaim_jobs::{ChunkIndex, ChunkSet};
 
 use crate::diary::SimulatedRun;
@@ -65,7 +64,7 @@ pub fn judge(world: &mut World, needed: f64, longest: f64) {
     judge_post(world);
     let others = world.nodes.len() as u64 - 1;
     // The result of each step travels at once, and a few steps are granted at a time.
-    let steps = if world.scenario.supply == Supply::Table { 0 } else { world.scenario.chunks };
+    let steps = if world.scenario.is_open { world.scenario.chunks } else { 0 };
     let most = MESSAGES * others + MORE_MESSAGES + u64::from(steps);
     // Results that wait for checks divide the sets of a record into more intervals.
     let is_hostile = |node: &crate::world::Node| node.nature.is_hostile();

@@ -3,7 +3,6 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use coordinator_free::Supply;
 use coordinator_free::{Reason, Tuning};
 use essaim_jobs::Trust;
 use essaim_sim::event::Fault;
@@ -258,7 +257,7 @@ impl Attack {
             (0..peers.len()).map(|node| (Duration::ZERO, Fault::Join(node))).collect();
         faults.push((Duration::ZERO, Fault::Heal));
         Scenario {
-            supply: Supply::Table,
+            is_open: false,
             kinds: Vec::new(),
             mild: false,
             chunks: self.chunks,

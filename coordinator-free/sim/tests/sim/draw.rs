@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coordinator_free::{GroupSize, Supply, Tuning};
+use coordinator_free::{GroupSize, Tuning};
 use essaim_jobs::Trust;
 use essaim_sim::event::Fault;
 use essaim_sim::net::{Rng, Weather};
@@ -47,7 +47,7 @@ pub fn draw(seed: u64, menu: &Menu) -> Scenario {
         kinds: Vec::new(),
         mild: true,
         chunks,
-        supply: Supply::Table,
+        is_open: false,
         trust,
         copies,
         peers,

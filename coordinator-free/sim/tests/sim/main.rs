@@ -47,7 +47,7 @@ const FEW: &str = "100";
 /// member. Few other worlds have such chunks.
 const FAILING: &str = "100";
 /// Seeds of rare worlds that belong to the long test.
-const RARE: [&str; 28] = [
+const RARE: [&str; 30] = [
     // The author restarts between a question for the fellows and its answer.
     "64879181660",
     // A member drops the record of a fellow that returns before the author misses it.
@@ -103,6 +103,10 @@ const RARE: [&str; 28] = [
     "552823037720",
     // A member answers its check with the result that it has kept for another one, and crashes.
     "998409376347",
+    // Steps are far shorter than the round trip to their only member.
+    "507553977",
+    // The author's answer to a member is lost, and a late one to an earlier question lacks a fellow.
+    "507554974",
 ];
 
 fn main() -> ExitCode {

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use coordinator_free::Supply;
 use essaim_jobs::Trust;
 use essaim_sim::event::{Cut, Fault};
 use essaim_sim::net::Rng;
@@ -65,7 +64,7 @@ pub const MENU: &[Kind] = &[
     Kind { name: "asked", chance: 0.2, survived: true, mild: false, fires: &[], plan: asked },
     Kind { name: "crowded", chance: 0.3, survived: true, mild: true, fires: &["too many members"], plan: crowded },
     Kind { name: "gossipers", chance: 0.15, survived: true, mild: true, fires: &["heartbeat ignored"], plan: gossipers },
-    Kind { name: "steps", chance: 0.35, survived: true, mild: true, fires: &["chunks appended", "chunk placed", "chunk withdrawn"], plan: steps },
+    Kind { name: "steps", chance: 0.35, survived: true, mild: true, fires: &["chunks appended", "step with a holder", "chunk withdrawn"], plan: steps },
 ];
 
 /// Selection of the kinds of faults that are simulated.
@@ -465,8 +464,9 @@ fn steps(world: &mut Scenario, rng: &mut Rng) -> bool {
         return false;
     }
     let is_trusted = |peer: &Peer| matches!(peer.nature, Nature::Honest | Nature::Flaky(_));
-    let may_place = !world.is_checked() && world.peers.iter().all(is_trusted);
-    world.supply = if may_place && rng.chance(0.8) { Supply::Placed } else { Supply::Appended };
+    let may_be_native = !world.is_checked() && world.peers.iter().all(is_trusted);
+    world.is_open = true;
+    world.is_native = may_be_native && rng.chance(0.8);
     let chunks = world.chunks.min(MOST);
     world.mean *= f64::from(world.chunks) / f64::from(chunks);
     world.chunks = chunks;

@@ -30,7 +30,7 @@ pub fn plants() -> Vec<Plant> {
             what: "a member whose grant is acknowledged goes on holding the chunks",
             edits: &[Edit {
                 file: "coordinator-free/src/chunks/mod.rs",
-                old: "self.held = self.held.difference(&grant.chunks);",
+                old: "self.release(&grant.chunks);",
                 new: "drop(grant);",
             }],
             sim: SIM,

@@ -99,7 +99,7 @@ pub struct OpenJob {
     pub segment: Segment,
     /// Progress of the job. The channel keeps the last value after the end of the job.
     pub progress: watch::Receiver<Progress>,
-    /// Members and chunks of the job, at the time of the request.
+    /// State of the job at the time of the request.
     pub snapshot: JobSnapshot,
 }
 

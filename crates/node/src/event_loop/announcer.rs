@@ -38,12 +38,16 @@ const SMALL_INPUT: u64 = 256 << 10;
 
 /// Most rounds from one announcement of a job to the whole swarm to the next.
 const MOST_ROUNDS: u32 = 8;
+/// The same number for a job that has invited all peers. Only new ones have not heard of it.
+const ROUNDS_FOR_ALL: u32 = 16;
 
 /// Schedule by which a job is announced to the whole swarm. Every node receives several copies of each
-/// announcement, so the pauses double as long as the job's members stay the same.
+/// announcement, so the pauses double as long as the job loses no member.
 #[derive(Default)]
 struct Backoff {
     members: usize,
+    /// True once the job has lost a member. That one may return, and must hear of the job again.
+    has_lost: bool,
     /// Length of the present pause, and the part of it that is over, in rounds.
     pause: u32,
     waited: u32,
@@ -51,13 +55,18 @@ struct Backoff {
 
 impl Backoff {
     /// Counts a round in which the job has the given number of living members. Returns true if the
-    /// job is to be announced.
-    fn is_due(&mut self, members: usize) -> bool {
+    /// job is to be announced. An invitation that `is_for_all` reaches no further peer by being repeated.
+    fn is_due(&mut self, members: usize, is_for_all: bool) -> bool {
         self.waited += 1;
-        if members == 0 || std::mem::replace(&mut self.members, members) != members {
+        let has_fewer = std::mem::replace(&mut self.members, members) > members;
+        self.has_lost |= has_fewer;
+        if is_for_all && !self.has_lost {
+            self.pause = ROUNDS_FOR_ALL;
+        }
+        if has_fewer || members == 0 {
             self.pause = 1;
         } else if self.waited >= self.pause {
-            self.pause = (2 * self.pause).min(MOST_ROUNDS);
+            self.pause = (2 * self.pause).clamp(1, MOST_ROUNDS);
         } else {
             return false;
         }
@@ -101,19 +110,25 @@ impl Announcer {
         }
     }
 
-    /// Notes a job of another person that is being opened, whose author's node is `author`.
-    pub(super) async fn on_joined(&mut self, ctx: &Context, job: JobId, author: NodeId) {
+    /// Notes a job of another person that is being opened. An author that has just announced the job will say all that a
+    /// member must know.
+    pub(super) async fn on_joined(&mut self, ctx: &Context, announcement: &VerifiedAnnouncement) {
         ctx.node.net.set_has_jobs(true).await;
-        if !ctx.peers.is_connected(&author) {
+        let AuthorLocation { job, node, left, .. } = *announcement.location();
+        let may_be_absent = left || announcement.age(since_1970()) >= TUNING.absent_after;
+        if may_be_absent && !ctx.peers.is_connected(&node) {
             self.listen(ctx, job).await;
         }
     }
 
-    /// Subscribes to the topics of other people's jobs whose members talk to one another. Until then,
-    /// the author's node says all that a member must know, and each subscription would go to all peers.
+    /// Subscribes to the topics of other people's jobs whose members talk to one another. A new member waits for the word
+    /// of the author's node first, because each subscription goes to all peers.
     pub(super) async fn listen_to_fellows(&mut self, ctx: &Context) {
-        let others = ctx.jobs.states().filter(|state| state.author.is_none());
-        let gossiping = others.filter(|state| !state.member.is_dispatched());
+        let is_gossiping = |state: &&JobState| {
+            let has_waited = state.location.left || state.opened.elapsed() >= TUNING.joining_for;
+            state.author.is_none() && !state.member.is_dispatched() && has_waited
+        };
+        let gossiping = ctx.jobs.states().filter(is_gossiping);
         for job in gossiping.map(|state| state.location.job).collect::<Vec<_>>() {
             self.listen(ctx, job).await;
         }
@@ -244,7 +259,8 @@ impl Announcer {
     async fn repeat(&mut self, ctx: &Context, job: JobId) {
         let Some(state) = ctx.jobs.get(&job) else { return };
         let members = ctx.peers.connected_members(state);
-        if self.backoffs.entry(job).or_default().is_due(members.len()) {
+        let is_for_all = state.member.invitation().needed as usize > 2 * ctx.peers.count();
+        if self.backoffs.entry(job).or_default().is_due(members.len(), is_for_all) {
             return self.announce(ctx, job).await;
         }
         let peers = self.only.as_ref().unwrap_or(ctx.peers.connected()).iter();
@@ -377,14 +393,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_job_is_announced_ever_less_often_while_its_members_stay_the_same() {
-        let mut backoff = Backoff::default();
-        let mut due = |members, rounds| -> Vec<u32> {
-            (1..=rounds).filter(|_| backoff.is_due(members)).collect()
+    fn a_job_is_announced_ever_less_often_until_it_loses_a_member() {
+        let due = |backoff: &mut Backoff, members, is_for_all, rounds| -> Vec<u32> {
+            (1..=rounds).filter(|_| backoff.is_due(members, is_for_all)).collect()
         };
-        assert_eq!(due(0, 3), [1, 2, 3]);
-        assert_eq!(due(5, 30), [1, 2, 4, 8, 16, 24]);
-        assert_eq!(due(4, 4), [1, 2, 4]);
+        let some = &mut Backoff::default();
+        assert_eq!(due(some, 0, false, 3), [1, 2, 3]);
+        assert_eq!(due(some, 5, false, 23), [1, 3, 7, 15, 23]);
+        assert_eq!(due(some, 9, false, 8), [8]);
+        assert_eq!(due(some, 4, false, 4), [1, 2, 4]);
+        let all = &mut Backoff::default();
+        assert_eq!(due(all, 0, true, 2), [1, 2]);
+        assert_eq!(due(all, 5, true, 32), [16, 32]);
+        assert_eq!(due(all, 4, true, 16), [1, 2, 4, 8, 16]);
     }
 
     #[test]

@@ -12,27 +12,20 @@ use essaim_store::History;
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::Instrument;
 
+use super::snapshots::Observed;
 use super::{EventLoop, parting};
-use crate::authoring::job_handle::OpenJob;
-use crate::authoring::job_handle::Progress;
 use crate::authoring::step::{NewStep, StartingHosts};
 use crate::job::AuthorSide;
 use crate::lending::people::Person;
 use crate::log_book::{Excerpt, LogReader};
 use crate::observing::bottleneck::Bottleneck;
-use crate::observing::diagnosis::Finding;
-use crate::observing::snapshot::Snapshot;
+use crate::observing::snapshot::JobQuery;
 use crate::observing::timeline::Timeline;
 use crate::questions::OfHost;
 use crate::running::assets::Assets;
-use crate::segment::Segment;
 use crate::spans;
 use crate::views::Views;
 use crate::wire::VerifiedAnnouncement;
-use essaim_jobs::Manifest;
-
-/// Findings about a job, with its inputs and outputs if these have further details.
-type Diagnosed = (Vec<Finding>, Option<Segment>);
 
 /// Command to the event loop of a node.
 pub enum Command {
@@ -52,17 +45,12 @@ pub enum Command {
     /// Searches for jobs whose identifiers start with the given prefix. The channel receives all
     /// their announcements, until it is closed.
     Find(String, mpsc::Sender<VerifiedAnnouncement>),
-    /// Explains why a job or one of its chunks is not finished. The answer contains the job's
-    /// inputs and outputs, too, unless it is an open one. It is none if there is no such job or chunk.
-    Diagnose(JobId, Option<u32>, oneshot::Sender<Option<Diagnosed>>),
     /// Asks for the bottleneck of a job.
     Bottleneck(JobId, oneshot::Sender<Option<Bottleneck>>),
     /// Reads the logs of a job. The answer is none if the node has nothing of the job.
     Logs(LogReader, oneshot::Sender<Option<(Vec<Excerpt>, LogReader)>>),
     /// Pushes a step into an open job of this node's user.
     Step(Box<NewStep>),
-    /// Asks for the open jobs of this node's user, with their progress.
-    StepJobs(oneshot::Sender<Vec<(Manifest, Progress)>>),
     /// Names hosts that will take steps.
     ExpectHosts(StartingHosts),
     /// Asks for the latest steps of this node's user.
@@ -76,10 +64,8 @@ pub enum Command {
     /// Ends a job on all its members, using a statement signed by the author. Reports the number of
     /// members that have confirmed the end.
     Revoke(Box<Signed<Close>>, watch::Sender<usize>),
-    /// Takes a snapshot of this node's state.
-    Snapshot(oneshot::Sender<Snapshot>),
-    /// Lists the jobs of this node's user, each with at most the given number of chunk ranges.
-    OpenJobs(u32, oneshot::Sender<Vec<OpenJob>>),
+    /// Takes a snapshot of this node, and of the running jobs that the query selects.
+    Snapshot(JobQuery, oneshot::Sender<Observed>),
     /// Asks for the history of this node's work, and the IDs of its sandbox processes.
     Work(oneshot::Sender<(History, Vec<u32>)>),
     /// Asks for the people who have asked this node for work.
@@ -101,21 +87,6 @@ pub enum Command {
 }
 
 impl EventLoop {
-    async fn diagnose(&mut self, job: JobId, chunk: Option<u32>) -> Option<Diagnosed> {
-        if let Some(findings) = self.steps.explain_end(&self.ctx, job, chunk) {
-            return Some((findings, None));
-        }
-        let connected = self.ctx.node.net.peers().await.len();
-        let cores = self.cores.own(&self.ctx);
-        let (mut findings, segment) =
-            self.diagnoses.diagnose(&self.ctx, cores, job, chunk, connected)?;
-        if segment.manifest.is_open() {
-            self.steps.name(job, &mut findings);
-            return Some((findings, None));
-        }
-        Some((findings, Some(segment)))
-    }
-
     pub(super) async fn on_command(&mut self, command: Command) {
         match command {
             Command::Open(author, assets) => {
@@ -133,8 +104,6 @@ impl EventLoop {
                 self.search.want(prefix, reply);
                 self.search.find_workers(&self.ctx, &self.ends);
             }
-            Command::Diagnose(job, chunk, reply) => answer(reply, self.diagnose(job, chunk).await),
-            Command::StepJobs(reply) => answer(reply, self.steps.progress(&self.ctx)),
             Command::Bottleneck(job, reply) => {
                 answer(reply, self.diagnoses.bottleneck(&self.ctx, self.cores.own(&self.ctx), job));
             }
@@ -156,8 +125,7 @@ impl EventLoop {
                 let span = spans::job(statement.body.job);
                 self.revoke(*statement, told).instrument(span).await;
             }
-            Command::Snapshot(reply) => answer(reply, self.snapshot()),
-            Command::OpenJobs(cells, reply) => answer(reply, self.open_jobs(cells)),
+            Command::Snapshot(query, reply) => answer(reply, self.observe(&query).await),
             Command::Work(reply) => {
                 answer(reply, (self.work.history().clone(), self.ctx.node.pool.processes()));
             }

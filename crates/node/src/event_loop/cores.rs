@@ -33,7 +33,7 @@ struct Need {
     /// True if the members have all results, and wait for the author to collect them.
     is_over: bool,
     /// True if the job is open. Its author shares a machine among all such jobs.
-    is_placed: bool,
+    has_steps: bool,
 }
 
 /// Cores that this node lends, and their distribution.
@@ -179,7 +179,7 @@ fn need(ctx: &Context, state: &JobState, lent: u16, claimed: u16) -> Need {
         chunks: load.running + load.queued.saturating_sub(load.blocked),
         fitting: fitting_chunks(ctx.node.memory_bytes, limit).min(at_once),
         is_over: state.is_author_absent() && state.member.has_all_results(),
-        is_placed: state.member.is_placed(),
+        has_steps: state.has_trusted_steps,
     }
 }
 
@@ -193,11 +193,11 @@ fn shares(lent: u16, claimed: u16, needs: &[Need], weights: &BTreeMap<AuthorId, 
     let mut jobs_of: BTreeMap<Option<AuthorId>, u16> = BTreeMap::new();
     // Other people's jobs request chunks only after they have got cores.
     let counts = |need: &&Need| {
-        !need.is_over && (need.author.is_some() && !need.is_placed || need.chunks > 0)
+        !need.is_over && (need.author.is_some() && !need.has_steps || need.chunks > 0)
     };
     let mut with_steps = BTreeSet::new();
     for need in
-        needs.iter().filter(counts).filter(|need| !need.is_placed || with_steps.insert(need.author))
+        needs.iter().filter(counts).filter(|need| !need.has_steps || with_steps.insert(need.author))
     {
         *jobs_of.entry(need.author).or_default() += 1;
     }
@@ -239,7 +239,7 @@ mod tests {
     /// Returns the need of a job. The author 0 is this node's user.
     fn need(author: u8, chunks: u32, fitting: u16) -> Need {
         let author = (author > 0).then_some(AuthorId([author; 32]));
-        Need { author, chunks, fitting, is_over: false, is_placed: false }
+        Need { author, chunks, fitting, is_over: false, has_steps: false }
     }
 
     #[test]

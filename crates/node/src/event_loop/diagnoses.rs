@@ -11,7 +11,6 @@ use crate::job::JobState;
 use crate::observing::bottleneck::Bottleneck;
 use crate::observing::diagnosis::standby::StandbyNotice;
 use crate::observing::diagnosis::{Cause, Diagnosis, Finding};
-use crate::segment::Segment;
 use crate::spans;
 
 /// Maximum number of ended jobs whose bottlenecks the node remembers.
@@ -20,7 +19,7 @@ const BOTTLENECKS: usize = 64;
 /// chunks that lack votes.
 const MAX_CHUNKS: usize = 1_024;
 
-/// Source of diagnoses, with what it remembers of ended jobs.
+/// Facts about ended jobs that diagnoses need.
 #[derive(Default)]
 pub(super) struct Diagnoses {
     /// Bottlenecks of the latest ended jobs of this node's user, the newest last.
@@ -46,65 +45,57 @@ impl Diagnoses {
                 .map(|(_, bottleneck)| *bottleneck),
         }
     }
+}
 
-    /// Explains why a job or one of its chunks is not finished. Also returns the job's inputs and
-    /// outputs, which contain the details. Returns none if there is no such job or chunk. `chunk`
-    /// is the number of the chunk in the whole run, and `connected` that of the connected peers.
-    pub(super) fn diagnose(
-        &self,
-        ctx: &Context,
-        cores: u16,
-        job: JobId,
-        chunk: Option<u32>,
-        connected: usize,
-    ) -> Option<(Vec<Finding>, Segment)> {
-        // The run of a job that has ended waits for its later steps.
-        let serves = |state: &&JobState| {
-            state.author.is_some() && state.manifest.description.purpose.serves() == Some(job)
-        };
-        let later = || if chunk.is_none() { ctx.jobs.states().find(serves) } else { None };
-        let state = ctx.jobs.get(&job).or_else(later)?;
-        let author = state.author.as_ref()?;
-        let view = state.member.view();
-        let half_heard = state.member.half_heard(MAX_CHUNKS).into_iter();
-        let half_heard: Vec<_> = half_heard.map(|(chunk, voters)| (chunk.0, voters)).collect();
-        let open =
-            |node| state.member.open_of(node, MAX_CHUNKS).into_iter().map(u32::from).collect();
-        let given_up = author.outputs.given_up();
-        let refused = ctx.node.net.refused().borrow().clone();
-        let diagnosis = Diagnosis {
-            me: ctx.node.me,
-            lends: ctx.node.cpus > 0,
-            ready: state.ready,
-            copies: match state.manifest.description.options {
-                JobOptions { trust: Trust::Quorum, copies: 1, .. } => 2,
-                JobOptions { copies, .. } => copies,
-            },
-            members: &view.members,
-            half_heard: &half_heard,
-            open: &open,
-            sealed: &|chunk| state.member.sealed().contains(ChunkIndex(chunk)),
-            given_up: &|chunk| given_up.contains(chunk),
-            connected,
-            refused: &refused,
-            evidence: &author.evidence,
-            now: Instant::now(),
-        };
-        let findings = match chunk {
-            None => {
-                let limited = |found: Finding| match found.cause {
-                    Cause::GoesOn => found.limited_by(self.bottleneck(ctx, cores, job)),
-                    _ => found,
-                };
-                diagnosis.of_job().into_iter().map(limited).collect()
-            }
-            Some(number) => {
-                let chunk = number.checked_sub(state.manifest.description.first_chunk)?;
-                diagnosis.of_chunk(chunk, &state.member.chunk(ChunkIndex(chunk)).ok()?)
-            }
-        };
-        Some((findings, state.segment()?))
-    }
+/// Explains why a job or one of its chunks is not finished. Returns none if the job is another user's,
+/// or has no such chunk. `chunk` is the number of the chunk in the whole run, and `connected` that of
+/// the connected peers.
+pub(super) fn diagnose(
+    ctx: &Context,
+    state: &JobState,
+    chunk: Option<u32>,
+    connected: usize,
+    bottleneck: Option<Bottleneck>,
+) -> Option<Vec<Finding>> {
+    let author = state.author.as_ref()?;
+    let view = state.member.view();
+    let half_heard = state.member.half_heard(MAX_CHUNKS).into_iter();
+    let half_heard: Vec<_> = half_heard.map(|(chunk, voters)| (chunk.0, voters)).collect();
+    let open = |node| state.member.open_of(node, MAX_CHUNKS).into_iter().map(u32::from).collect();
+    let given_up = author.outputs.given_up();
+    let refused = ctx.node.net.refused().borrow().clone();
+    let diagnosis = Diagnosis {
+        me: ctx.node.me,
+        lends: ctx.node.cpus > 0,
+        ready: state.ready,
+        copies: match state.manifest.description.options {
+            JobOptions { trust: Trust::Quorum, copies: 1, .. } => 2,
+            JobOptions { copies, .. } => copies,
+        },
+        members: &view.members,
+        half_heard: &half_heard,
+        open: &open,
+        sealed: &|chunk| state.member.sealed().contains(ChunkIndex(chunk)),
+        given_up: &|chunk| given_up.contains(chunk),
+        connected,
+        refused: &refused,
+        evidence: &author.evidence,
+        now: Instant::now(),
+    };
+    let findings = match chunk {
+        None => {
+            let limited = |found: Finding| match found.cause {
+                Cause::GoesOn => found.limited_by(bottleneck),
+                _ => found,
+            };
+            diagnosis.of_job().into_iter().map(limited).collect()
+        }
+        Some(number) => {
+            let chunk = number.checked_sub(state.manifest.description.first_chunk)?;
+            diagnosis.of_chunk(chunk, &state.member.chunk(ChunkIndex(chunk)).ok()?)
+        }
+    };
+    Some(findings)
 }
 
 /// Handles a standby notice: a peer's reason for not working on a job.

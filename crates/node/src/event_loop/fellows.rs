@@ -16,16 +16,28 @@ use crate::write_to_disk;
 /// Maximum number of a job's members that the next node in this home dials at its start.
 const REMEMBERED: usize = 32;
 
-/// Tells a new member of a job of this node's user where the earlier ones are. This is done for the
-/// first [`FELLOWS`] members.
-pub(super) async fn acquaint(ctx: &mut Context, job: JobId, newcomer: NodeId) {
+/// Notes a member of a job of this node's user. The first [`FELLOWS`] members are told of one another.
+pub(super) fn acquaint(ctx: &mut Context, job: JobId, newcomer: NodeId) {
     let Some(author) = ctx.jobs.author_mut(&job) else { return };
-    if author.acquainted.len() >= FELLOWS || !author.acquainted.insert(newcomer) {
-        return;
+    if author.acquainted.len() < FELLOWS && author.acquainted.insert(newcomer) {
+        author.unwelcomed.insert(newcomer);
     }
-    author.newcomers.insert(newcomer);
-    let earlier = described(&ctx.node.net.peers().await, &author.acquainted);
-    tell(ctx, job, newcomer, &earlier);
+}
+
+/// Tells the new members of this node's jobs where the earlier ones are. In a crowd, each question to the network layer
+/// takes long, so one serves many members.
+pub(super) async fn welcome_newcomers(ctx: &mut Context) {
+    for job in ctx.jobs.own() {
+        let Some(author) = ctx.jobs.author_mut(&job).filter(|author| !author.unwelcomed.is_empty())
+        else {
+            continue;
+        };
+        let newcomers = std::mem::take(&mut author.unwelcomed);
+        author.newcomers.extend(&newcomers);
+        let members = author.acquainted.clone();
+        let members = described(&ctx.node.net.peers().await, &members);
+        newcomers.into_iter().for_each(|newcomer| tell(ctx, job, newcomer, &members));
+    }
 }
 
 /// Tells the members of this node's jobs where those are that have joined since the last call.

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use coordinator_free::io::Input;
 use coordinator_free::message::{MESSAGE_BYTES, Message};
-use coordinator_free::placement::StepId;
 use essaim_jobs::logs::Pieces;
 use essaim_jobs::step::ENTRY_BYTES;
 use essaim_jobs::{ChunkIndex, Diagnostic, FailureKind, FailureNote, JobId, Leaf, NodeId, decode};
@@ -16,6 +15,7 @@ use tokio::time::Instant;
 use tracing::{Instrument, Span, debug, info, warn};
 
 use super::context::TaskEvent;
+use super::steps::StepId;
 use super::visit::Output;
 use super::{
     EventLoop, absent_author, accounts, diagnoses, fellows, files, joining, outputs, parting,
@@ -111,7 +111,7 @@ impl EventLoop {
             // Only a survey asks for this, under an identity of its own.
             Direct::Tallied { .. } => {}
             Direct::Member { job, message: inner } => {
-                fellows::acquaint(&mut self.ctx, job, from).await;
+                fellows::acquaint(&mut self.ctx, job, from);
                 self.on_message(job, from, *inner, bytes);
             }
             Direct::Standby { job, reason, message, hint } => {
@@ -261,13 +261,13 @@ impl EventLoop {
                 }
             }
             PoolEvent::NoRoom { number, chunk, error } => {
-                self.tabs.on_stopped(number, &[chunk]);
+                self.tabs.on_stopped(&mut self.ctx, number, &[chunk]);
                 if let Some(state) = self.ctx.jobs.numbered_mut(number)
                     && state.member.at_worker().any(|other| other == chunk)
                 {
                     let input = state.prefetch.input_bytes(chunk);
                     let shortage = NoRoom { bytes: error.bytes + input, left: error.left + input };
-                    if state.member.is_placed() {
+                    if state.has_trusted_steps {
                         return self.on_input_lost(LostInput {
                             number,
                             chunk,
@@ -292,7 +292,7 @@ impl EventLoop {
             |(chunk, leaf)| (chunk, Output { leaf, blobs: Arc::clone(&self.ctx.node.blobs) });
         let outputs: Vec<_> = finished.results.into_iter().map(owned).collect();
         let Some(visit) = visit else { return };
-        if let Some((manifest, ..)) = visit.jobs().find(|(_, other, _)| *other == number) {
+        if let Some((manifest, ..)) = visit.jobs().find(|(_, _, other, _)| *other == number) {
             self.work.add(manifest, outputs.len(), finished.cpu_micros);
         }
         outputs
@@ -321,6 +321,7 @@ impl EventLoop {
     pub(super) fn refuse(&mut self, job: JobId, notice: &StandbyNotice) {
         let Some(state) = self.ctx.jobs.get_mut(&job) else { return };
         if let Some(author) = &mut state.author {
+            author.evidence.refusal = Some(notice.clone());
             return author.evidence.on_standby(
                 self.ctx.node.me,
                 Some(notice.clone()),
@@ -425,12 +426,12 @@ impl EventLoop {
     }
 
     fn on_input_lost(&mut self, LostInput { number, chunk, error }: LostInput) {
-        self.tabs.on_stopped(number, &[chunk]);
+        self.tabs.on_stopped(&mut self.ctx, number, &[chunk]);
         let Some(job) = self.ctx.jobs.by_number(number) else { return };
         if let BlobError::Disk(error) = &error
             && let Some(error) = NoRoom::of(error)
-            // A placed step does not wait for room: its author knows if another machine is free.
-            && let Some(state) = self.ctx.jobs.get_mut(&job).filter(|state| !state.member.is_placed())
+            // A trusted step does not wait for room: its author knows if another machine is free.
+            && let Some(state) = self.ctx.jobs.get_mut(&job).filter(|state| !state.has_trusted_steps)
         {
             let bytes = error.bytes.max(state.prefetch.input_bytes(chunk));
             let _job = spans::job(job).entered();

@@ -70,7 +70,6 @@ use announcer::Announcer;
 use context::{BackgroundTasks, Context, JobTable, LocalNode, MAX_JOBS, Peers};
 use coordinator_free::io::Output;
 use coordinator_free::message::{Close, Reason};
-use coordinator_free::placement::StepId;
 use cores::Cores;
 use diagnoses::Diagnoses;
 use ends::Ends;
@@ -86,7 +85,7 @@ use restoring::DormantJobs;
 use search::Search;
 use standby::Standby;
 use status::StatusBoard;
-use steps::Steps;
+use steps::{StepId, Steps};
 use tabs::Tabs;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
@@ -279,8 +278,8 @@ impl EventLoop {
             programs: Programs::default(),
             accounts: Accounts::new(AuthorId(author.public()), config.home.account()),
             work,
-            cores: Cores::new(lent.clone(), parts.claims),
-            standby: Standby::new(lent, is_crowded, disk.clone()),
+            cores: Cores::new(lent.clone(), parts.claims.clone()),
+            standby: Standby::new(lent, parts.claims, is_crowded, disk.clone()),
             status: StatusBoard::new(parts.status, disk, gauges),
             diagnoses: Diagnoses::default(),
             logs: Logs::default(),
@@ -432,7 +431,7 @@ impl EventLoop {
     }
 
     /// Returns the jobs that this node has from the gate of a link, as [`visit::Visit::jobs`] does.
-    fn visited(&self) -> impl Iterator<Item = (&Manifest, u32, usize)> {
+    fn visited(&self) -> impl Iterator<Item = (&Manifest, JobId, u32, usize)> {
         self.helping.iter().flat_map(|helping| &helping.visit).flat_map(|visit| visit.jobs())
     }
 
@@ -466,6 +465,7 @@ impl EventLoop {
         self.announcer.listen_to_fellows(&self.ctx).await;
         fellows::introduce_newcomers(&mut self.ctx).await;
         self.ends.repeat(&self.ctx).await;
+        self.tabs.close_latest();
         self.standby.send_all(&mut self.ctx);
         self.programs.forget_idle(&self.ctx, self.cores.lent().cores);
         self.end_overdue_jobs().await;
@@ -482,6 +482,7 @@ impl EventLoop {
         if self.ctx.peers.count() > 0 {
             self.announcer.repeat_unheard(&self.ctx).await;
         }
+        fellows::welcome_newcomers(&mut self.ctx).await;
         files::fail_changed(&mut self.ctx);
         self.steps.tend(&mut self.ctx);
         for state in self.ctx.jobs.states() {
@@ -502,8 +503,8 @@ impl EventLoop {
     /// Handles a change in the number of cores that this node lends.
     async fn on_lent(&mut self) {
         self.cores.share_threads(&mut self.ctx, &self.accounts);
+        self.standby.on_cores(&mut self.ctx);
         if self.ctx.node.lends {
-            self.standby.send_all(&mut self.ctx);
             self.cores.advertise(&self.ctx, &self.status).await;
         }
     }
@@ -565,6 +566,8 @@ impl EventLoop {
         while let Some(output) = self.ctx.jobs.get_mut(&job).and_then(next) {
             match output {
                 Output::Send { to, message } => {
+                    let ordered = message.ordered().into_iter().flat_map(|chunks| chunks.iter());
+                    self.steps.serve_inputs(&self.ctx, job, ordered);
                     stepping::send_entries(&self.ctx, job, to, &message);
                     self.ctx.send(job, to, message);
                 }
@@ -587,12 +590,16 @@ impl EventLoop {
                     if let Output::Stop(chunks) = &other
                         && let Some(state) = self.ctx.jobs.get(&job)
                     {
-                        self.tabs.on_stopped(state.number, chunks);
+                        let number = state.number;
+                        self.tabs.on_stopped(&mut self.ctx, number, chunks);
                         self.logs.on_ended(
                             &self.ctx,
                             job,
                             chunks.iter().map(|chunk| (*chunk, false)),
                         );
+                    }
+                    if let Output::Run(chunks) = &other {
+                        self.steps.serve_inputs(&self.ctx, job, chunks.iter().copied());
                     }
                     if let Output::Notice(notice) = &other {
                         self.steps.on_notice(&mut self.ctx, job, notice);

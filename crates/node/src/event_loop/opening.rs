@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator_free::io::Input;
-use coordinator_free::{Config as MemberConfig, Invitation, Member, Resume, Supply, Tuning};
+use coordinator_free::{Config as MemberConfig, Invitation, Member, Resume, Tuning};
 use essaim_jobs::native::Native;
 use essaim_jobs::step::STEPS_PER_JOB;
 use essaim_jobs::{AuthorId, ChunkIndex, Leaf, Manifest, Mount, NodeId, Purpose, Signed, bounds};
@@ -148,9 +148,9 @@ impl EventLoop {
         let role = manifest.description.purpose.role().as_str();
         let by = manifest.author;
         info!(name, role, chunks = manifest.chunks, author = %by, "job opened");
-        match author {
-            Some(_) => self.announcer.subscribe(&self.ctx, job).await,
-            None => self.announcer.on_joined(&self.ctx, job, location.node).await,
+        match &announcement {
+            Some(announcement) => self.announcer.on_joined(&self.ctx, announcement).await,
+            None => self.announcer.subscribe(&self.ctx, job).await,
         }
         let mut dormant = self.dormant.take(job);
         let safekeeping =
@@ -185,7 +185,9 @@ impl EventLoop {
         let keep = self.ctx.node.admission.keep(&manifest.description.options);
         let node = dormant.as_ref().map_or(location.node, Dormant::stand_in);
         let copies = dormant.as_mut().map(Dormant::take_copies).unwrap_or_default();
-        let mut member = new_member(&self.ctx, &manifest, node, author.as_ref(), copies, will_run);
+        let is_needed = location.invitation.needed > 0;
+        let mut member =
+            new_member(&self.ctx, &manifest, node, author.as_ref(), copies, will_run, is_needed);
         if self.tabs.are_trusted() {
             member.trust_helpers();
         }
@@ -218,6 +220,7 @@ impl EventLoop {
             served.0.keep_footprints(&file);
         }
         let mut state = JobState {
+            has_trusted_steps: has_trusted_steps(&self.ctx, &manifest),
             served,
             recourse,
             number,
@@ -295,6 +298,12 @@ fn safekeeping(
     Safekeeping::new(files, program)
 }
 
+fn has_trusted_steps(ctx: &Context, Manifest { description, .. }: &Manifest) -> bool {
+    description.purpose == Purpose::Steps
+        && ctx.node.net.swarm().is_private()
+        && !description.options.are_results_checked()
+}
+
 /// Creates the state machine of a job. `copies` are results of an earlier run of this node.
 fn new_member(
     ctx: &Context,
@@ -303,14 +312,12 @@ fn new_member(
     author: Option<&AuthorSide>,
     copies: Vec<(ChunkIndex, Leaf)>,
     will_run: bool,
+    is_needed: bool,
 ) -> Member {
     let description = &manifest.description;
-    let is_trusted =
-        ctx.node.net.swarm().is_private() && !description.options.are_results_checked();
-    let (supply, chunks) = match description.purpose {
-        Purpose::Steps if is_trusted => (Supply::Placed, STEPS_PER_JOB),
-        Purpose::Steps => (Supply::Appended, STEPS_PER_JOB),
-        _ => (Supply::Table, manifest.chunks),
+    let (tuning, chunks) = match description.purpose {
+        Purpose::Steps => (Tuning::open(), STEPS_PER_JOB),
+        _ => (Tuning::default(), manifest.chunks),
     };
     // A long step outlasts a night in which its author's machine sleeps. The node drops a job with short ones earlier.
     let has_native_steps = description.purpose == Purpose::Steps && description.is_native();
@@ -323,7 +330,11 @@ fn new_member(
     // This node may have dropped the job before. Its peers ignore numbers that they have seen,
     // and get less than one message per millisecond from it.
     let uptime_ms = ctx.node.now().as_millis().min(u32::MAX.into()) as u64;
-    let mut tuning = Tuning { author_silence, longest_chunk, ..Tuning::of(supply) };
+    let mut tuning = Tuning { author_silence, longest_chunk, is_needed, ..tuning };
+    if has_trusted_steps(ctx, manifest) {
+        // The output of a step is shown while it runs, so a copy would show it twice.
+        tuning.duplicators = 0;
+    }
     if let Some(native) = description.program.native() {
         tuning.is_reproducible = false;
         let is_live = native.is_live();

@@ -1,31 +1,61 @@
 //! Snapshots of a node's current state for the node's owner.
 
 use std::cmp::Reverse;
+use std::collections::HashMap;
 
-use coordinator_free::{Cell, MemberView};
-use essaim_jobs::{NodeId, bounds};
+use coordinator_free::{Cell, MemberView, View};
+use essaim_jobs::{JobId, NodeId, bounds};
+use tokio::sync::watch;
 
 use super::EventLoop;
 use super::context::Context;
-use super::status::printable;
-use crate::authoring::job_handle::OpenJob;
+use super::diagnoses::diagnose;
+use crate::authoring::job_handle::Progress;
 use crate::job::JobState;
+use crate::observing::diagnosis::Finding;
 use crate::observing::snapshot::{
-    CELLS, CellSnapshot, DELAY_BYTES, JobSnapshot, LEAST_CELLS, LEAST_MEMBERS, MEMBERS,
-    MemberSnapshot, Snapshot,
+    CELLS, CellSnapshot, DELAY_BYTES, Detail, JobActivity, JobQuery, JobScope, JobSnapshot,
+    LEAST_CELLS, LEAST_MEMBERS, MEMBERS, MemberSnapshot, Snapshot,
 };
+use crate::segment::Segment;
+
+/// Answer of the event loop to a query.
+#[derive(Default)]
+pub struct Observed {
+    /// State of the node and of the selected jobs. Their findings lack what only the disk knows.
+    pub snapshot: Snapshot,
+    /// Files and progress of the user's jobs among them, except those of steps.
+    pub handles: HashMap<JobId, (Segment, watch::Receiver<Progress>)>,
+}
 
 impl EventLoop {
-    /// Takes a snapshot of this node and its jobs.
-    pub(super) fn snapshot(&self) -> Snapshot {
-        let ctx = &self.ctx;
+    /// Describes this node, and those of its running jobs that a query selects.
+    pub(super) async fn observe(&mut self, query: &JobQuery) -> Observed {
+        let connected = match query.detail {
+            // The network layer may know of peers whose events are still waiting.
+            Detail::Findings(_) => self.ctx.node.net.peers().await.len(),
+            _ => self.ctx.peers.count(),
+        };
+        let mut jobs = Vec::new();
+        let mut handles = HashMap::new();
+        for state in self.ctx.jobs.states() {
+            let Some(subject) = self.subject(state, query) else { continue };
+            let mut job = self.of_job(state, query.detail);
+            if let Detail::Findings(chunk) = query.detail {
+                job.findings = self.findings(state, subject, chunk, connected);
+            }
+            if let Some((author, segment)) = state.author.as_ref().zip(state.segment())
+                && !state.is_open()
+            {
+                handles.insert(job.job, (segment, author.progress.subscribe()));
+            }
+            jobs.push(job);
+        }
+        let me = self.ctx.node.me;
         let status = self.status.current();
-        let jobs = ctx.jobs.len().max(1);
-        let members = (MEMBERS / jobs).max(LEAST_MEMBERS);
-        let cells = (CELLS / jobs).max(LEAST_CELLS);
-        Snapshot {
-            peer: ctx.node.me.to_string(),
-            name: name_of(ctx, &ctx.node.me),
+        let snapshot = Snapshot {
+            peer: me.to_string(),
+            name: name_of(&self.ctx, &me),
             cpus: status.cpus,
             lent: status.lent,
             why: status.why,
@@ -33,60 +63,93 @@ impl EventLoop {
             chunks_run: status.chunks_run,
             chunks_failed: status.chunks_failed,
             trouble: status.trouble.map(|trouble| trouble.inline()),
-            jobs: ctx
-                .jobs
-                .states()
-                // The timeline shows the user's own steps.
-                .filter(|state| !state.is_open() || state.author.is_none())
-                .map(|state| self.of_job(state, members, cells as u32))
-                .collect(),
-        }
-    }
-
-    /// Returns the jobs of this node's user, each with at most `cells` chunk ranges.
-    pub(super) fn open_jobs(&self, cells: u32) -> Vec<OpenJob> {
-        let open = |state: &JobState| {
-            let segment = state.segment()?;
-            let progress = state.author.as_ref()?.progress.subscribe();
-            Some(OpenJob { segment, progress, snapshot: self.of_job(state, MEMBERS, cells) })
+            jobs,
         };
-        self.ctx.jobs.states().filter(|state| state.is_of_user()).filter_map(open).collect()
+        Observed { snapshot, handles }
     }
 
-    /// Describes a job, with a limited number of members and of chunk ranges.
-    fn of_job(&self, state: &JobState, max_members: usize, max_cells: u32) -> JobSnapshot {
-        let mut view = state.member.view();
+    /// Returns the job for whose sake a query selects a running job, if it does. That is the job
+    /// itself, or an ended one whose run waits for it.
+    fn subject(&self, state: &JobState, query: &JobQuery) -> Option<JobId> {
+        let job = state.location.job;
+        let is_own = state.author.is_some();
+        let is_in_scope = match query.scope {
+            JobScope::Running => !(is_own && state.is_open()),
+            JobScope::Own => is_own && (state.is_of_user() || self.steps.failures(job).is_some()),
+        };
+        if is_in_scope && query.matches(job) {
+            return Some(job);
+        }
+        let served = state.manifest.description.purpose.serves()?;
+        let explains = is_own && query.detail == Detail::Findings(None);
+        (explains && query.matches(served) && self.ctx.jobs.get(&served).is_none())
+            .then_some(served)
+    }
+
+    /// Describes a running job, without findings.
+    fn of_job(&self, state: &JobState, detail: Detail) -> JobSnapshot {
+        let view = state.member.view();
+        let mut job = self.status.of_job(state, &view);
+        job.failed = self.steps.failures(job.job).unwrap_or(job.failed);
+        let jobs = self.ctx.jobs.len();
+        let (members, cells) = match detail {
+            Detail::Counts | Detail::Findings(_) => return job,
+            Detail::Overview => {
+                ((MEMBERS / jobs).max(LEAST_MEMBERS), (CELLS / jobs).max(LEAST_CELLS) as u32)
+            }
+            Detail::Map(cells) => (MEMBERS, cells.max(1)),
+        };
+        self.add_members_and_map(&mut job.activity, state, view, members, cells);
+        job
+    }
+
+    /// Adds a limited number of a job's members, and of its chunk ranges.
+    fn add_members_and_map(
+        &self,
+        activity: &mut JobActivity,
+        state: &JobState,
+        mut view: View,
+        max_members: usize,
+        max_cells: u32,
+    ) {
         // This node stays first in the list.
         view.members[1..].sort_by_key(|member| Reverse((member.alive, member.held)));
         let mut tabs = self.tabs.members(state.number);
-        let more = (view.members.len() + tabs.len()).saturating_sub(max_members);
+        activity.more = (view.members.len() + tabs.len()).saturating_sub(max_members);
         view.members.truncate(max_members);
         let mut members: Vec<_> =
             view.members.iter().map(|member| self.of_member(state, member)).collect();
         tabs.iter().for_each(|tab| without(&mut members[0], tab));
         tabs.sort_by_key(|tab| !tab.alive);
         members.extend(tabs.into_iter().take(max_members - members.len()));
-        let mut cells = state.member.map(max_cells);
-        let mut chunks = state.manifest.chunks;
-        let sealed = cells.iter().map(|cell| cell.sealed).sum();
+        activity.members = members;
+        // Nobody knows how many steps an open job will have.
+        if !state.is_open() {
+            let cells = state.member.map(max_cells).into_iter();
+            activity.cells = cells.map(|cell| cell_of(cell, &view.members)).collect();
+        }
+    }
+
+    /// Explains why a job of this node's user or one of its chunks is not finished. The job runs for
+    /// the sake of `subject`, and `connected` is the number of connected peers.
+    fn findings(
+        &self,
+        state: &JobState,
+        subject: JobId,
+        chunk: Option<u32>,
+        connected: usize,
+    ) -> Vec<Finding> {
+        let ctx = &self.ctx;
+        let job = state.location.job;
+        if let Some(findings) = self.steps.explain_end(ctx, job, chunk) {
+            return findings;
+        }
+        let bottleneck = self.diagnoses.bottleneck(ctx, self.cores.own(ctx), subject);
+        let mut findings = diagnose(ctx, state, chunk, connected, bottleneck).unwrap_or_default();
         if state.is_open() {
-            // Nobody knows how many steps will come.
-            chunks = sealed + members.iter().map(|member| member.held as u32).sum::<u32>();
-            cells = Vec::new();
+            self.steps.name(job, &mut findings);
         }
-        JobSnapshot {
-            job: state.manifest.id().to_string(),
-            name: printable(&state.manifest.description.name),
-            own: state.author.is_some(),
-            away: state.is_author_absent(),
-            chunks,
-            sealed,
-            seconds: state.opened.elapsed().as_secs(),
-            traffic: state.traffic,
-            members,
-            more,
-            cells: cells.into_iter().map(|cell| cell_of(cell, &view.members)).collect(),
-        }
+        findings
     }
 
     /// Describes a member of a job.
@@ -96,10 +159,10 @@ impl EventLoop {
         let node = &member.node;
         let author = state.author.as_ref();
         let rate = |micros| f64::from(load.threads) * 1e6 / f64::from(micros);
-        let delay = if *node == ctx.node.me {
-            self.standby.delay(ctx, state)
-        } else {
-            author.and_then(|author| author.evidence.notice_of(node))
+        let delay = match author {
+            Some(author) => author.evidence.notice_of(node),
+            None if *node == ctx.node.me => self.standby.reason(ctx, state),
+            None => None,
         };
         MemberSnapshot {
             peer: node.to_string(),

@@ -1,5 +1,5 @@
-//! Standby notices that this node sends: they tell a job's author why the node does not work on the
-//! job, or works slowly.
+//! Reasons why this node does not work on a job, or works slowly. [`Standby::reason`] alone decides
+//! them. They reach the evidence of the job's author as standby notices, and all reports read them there.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,10 +11,11 @@ use tracing::{debug, info};
 
 use super::context::Context;
 use crate::job::JobState;
+use crate::lending::claims::Claims;
 use crate::lending::governor::Lent;
 use crate::observing::diagnosis::Cause;
 use crate::observing::diagnosis::standby::{self, SentNotices, StandbyNotice};
-use crate::observing::status::LendingLimit;
+use crate::observing::snapshot::LendingLimit;
 use crate::spans;
 use crate::tuning::TUNING;
 use crate::wire::{AuthorLocation, VerifiedAnnouncement};
@@ -22,6 +23,7 @@ use crate::wire::{AuthorLocation, VerifiedAnnouncement};
 /// Reasons that keep this node from working, and the notices about them that it has sent.
 pub(super) struct Standby {
     lent: watch::Receiver<Lent>,
+    claims: watch::Receiver<Claims>,
     /// True while other programs leave too few of the lent cores to this node.
     is_crowded: Arc<AtomicBool>,
     /// Current error message if outputs cannot be written to disk.
@@ -32,10 +34,11 @@ pub(super) struct Standby {
 impl Standby {
     pub(super) fn new(
         lent: watch::Receiver<Lent>,
+        claims: watch::Receiver<Claims>,
         is_crowded: Arc<AtomicBool>,
         output_problem: watch::Receiver<Option<Diagnostic>>,
     ) -> Standby {
-        Standby { lent, is_crowded, output_problem, sent: SentNotices::default() }
+        Standby { lent, claims, is_crowded, output_problem, sent: SentNotices::default() }
     }
 
     /// Makes the notices sent to an author's node due again, because the node has just connected.
@@ -47,27 +50,32 @@ impl Standby {
     /// author that knows the reason already gets no notice.
     pub(super) fn send_all(&mut self, ctx: &mut Context) {
         self.note_own_delays(ctx);
-        let here = self.notice();
         let others =
             ctx.jobs.states().filter(|state| state.author.is_none() && !state.location.left);
         let told = others.filter_map(|state| {
-            let notice = here.clone().or_else(|| self.delay(ctx, state));
-            Some((state.location.job, state.author_node?, notice))
+            Some((state.location.job, state.author_node?, self.reason(ctx, state)))
         });
         for (job, author, notice) in told.collect::<Vec<_>>() {
             self.send(ctx, author, job, notice.as_ref());
         }
     }
 
+    /// Handles a change in the lent or the claimed cores.
+    pub(super) fn on_cores(&mut self, ctx: &mut Context) {
+        // Claims change with each job and step, but matter to the user's jobs only while no core is lent.
+        let concerns_own_jobs = {
+            let lent = self.lent.borrow_and_update();
+            lent.has_changed() || lent.cores == 0
+        };
+        if ctx.node.lends || concerns_own_jobs {
+            self.send_all(ctx);
+        }
+    }
+
     /// Records why this node runs no chunks of its user's jobs yet, or runs them slowly.
     fn note_own_delays(&self, ctx: &mut Context) {
         let own = ctx.jobs.states().filter(|state| state.author.is_some());
-        let delays = own.filter_map(|state| {
-            let delay = self.delay(ctx, state);
-            // If this node has refused the program, that remains the reason.
-            (state.ready || ctx.node.cpus == 0 || delay.is_some())
-                .then_some((state.location.job, delay))
-        });
+        let delays = own.map(|state| (state.location.job, self.reason(ctx, state)));
         for (job, delay) in delays.collect::<Vec<_>>() {
             if let Some(author) = ctx.jobs.author_mut(&job) {
                 if let Some(delay) = &delay
@@ -82,7 +90,23 @@ impl Standby {
 
     /// Returns the reason why this node runs no chunks of one job at the moment, or runs them
     /// slowly.
-    pub(super) fn delay(&self, ctx: &Context, state: &JobState) -> Option<StandbyNotice> {
+    pub(super) fn reason(&self, ctx: &Context, state: &JobState) -> Option<StandbyNotice> {
+        let obstacle = match &state.author {
+            None => self.lending_limit().or_else(|| self.disk_problem()),
+            Some(_) if ctx.node.cpus == 0 => None,
+            Some(author) if !state.ready && author.evidence.refusal.is_some() => {
+                author.evidence.refusal.clone()
+            }
+            // The limits for lending do not apply to claimed cores.
+            Some(_) if self.claims.borrow().largest() > 0 => None,
+            Some(_) => self.lending_limit(),
+        };
+        obstacle.or_else(|| self.delay(ctx, state))
+    }
+
+    /// Returns the reason why the chunks of a job wait or run slowly, although this node has cores
+    /// for them.
+    fn delay(&self, ctx: &Context, state: &JobState) -> Option<StandbyNotice> {
         let is_crowded = self.is_crowded.load(Ordering::Relaxed);
         let program = state.program;
         if !state.ready
@@ -146,30 +170,28 @@ impl Standby {
         }
     }
 
-    /// Returns the reason why this node currently runs no chunks, if there is one.
-    fn notice(&self) -> Option<StandbyNotice> {
-        let Lent { cores, why } = *self.lent.borrow();
-        if cores == 0
-            && let Some(limit) = why
-        {
-            let (cause, message, hint) = match limit {
-                LendingLimit::Paused => {
-                    (Cause::Paused, "paused by its owner", "`essaim resume` there goes on")
-                }
-                LendingLimit::OnBattery => {
-                    (Cause::OnBattery, "on battery", "plug it in, or join with --on-battery there")
-                }
-                LendingLimit::OutsideHours => {
-                    (Cause::OutsideHours, "outside its hours", "see --hours there")
-                }
-                LendingLimit::Others => (
-                    Cause::OthersUseIt,
-                    "others use the machine",
-                    "wait, or join with --when always",
-                ),
-            };
-            return Some(StandbyNotice::of(cause, message, hint));
-        }
+    /// Returns the reason why this node currently lends no core, if its owner's terms are the reason.
+    fn lending_limit(&self) -> Option<StandbyNotice> {
+        let Lent { cores: 0, why: Some(limit) } = *self.lent.borrow() else { return None };
+        let (cause, message, hint) = match limit {
+            LendingLimit::Paused => {
+                (Cause::Paused, "paused by its owner", "`essaim resume` there goes on")
+            }
+            LendingLimit::OnBattery => {
+                (Cause::OnBattery, "on battery", "plug it in, or join with --on-battery there")
+            }
+            LendingLimit::OutsideHours => {
+                (Cause::OutsideHours, "outside its hours", "see --hours there")
+            }
+            LendingLimit::Others => {
+                (Cause::OthersUseIt, "others use the machine", "wait, or join with --when always")
+            }
+        };
+        Some(StandbyNotice::of(cause, message, hint))
+    }
+
+    /// Returns the reason why this node cannot write outputs to its disk, if there is one.
+    fn disk_problem(&self) -> Option<StandbyNotice> {
         let problem = self.output_problem.borrow().clone();
         problem.map(|problem| StandbyNotice::new(Cause::DiskFull, problem))
     }

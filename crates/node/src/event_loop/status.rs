@@ -2,7 +2,8 @@
 
 use std::collections::HashSet;
 
-use essaim_jobs::{ChunkIndex, Diagnostic, Leaf, Manifest, NodeId, printable_line};
+use coordinator_free::View;
+use essaim_jobs::{ChunkIndex, Diagnostic, JobId, Leaf, Manifest, NodeId, printable_line};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -10,7 +11,8 @@ use super::context::{Context, JobTable, LocalNode};
 use crate::job::JobState;
 use crate::lending::governor::Lent;
 use crate::lending::power::SleepInhibitor;
-use crate::observing::status::{JobStatus, Status, outdated_key};
+use crate::observing::snapshot::{JobActivity, JobSnapshot};
+use crate::observing::status::{Status, outdated_key};
 use crate::running::reports::ProgressGauges;
 use crate::running::source::Holders;
 
@@ -39,7 +41,7 @@ pub(super) struct StatusBoard {
     gauges: ProgressGauges,
     sleep_inhibitor: SleepInhibitor,
     /// Jobs from the gate of a link, which are in no table.
-    pub(super) visited: Vec<JobStatus>,
+    pub(super) visited: Vec<JobSnapshot>,
 }
 
 impl StatusBoard {
@@ -70,7 +72,7 @@ impl StatusBoard {
 
     /// Returns the number of the `lent` cores on which no chunk ran at the latest status.
     pub(super) fn idle_of(&self, lent: u16) -> u16 {
-        let running: u64 = self.watchers.borrow().jobs.iter().map(|job| job.running).sum();
+        let running: u64 = self.watchers.borrow().jobs.iter().map(|job| job.activity.running).sum();
         u64::from(lent).saturating_sub(running) as u16
     }
 
@@ -101,18 +103,29 @@ impl StatusBoard {
 
     /// Updates the progress of all jobs, and publishes the status of the node.
     pub(super) fn refresh(&mut self, ctx: &mut Context, lent: Lent) {
-        ctx.jobs.states_mut().for_each(|state| refresh(state, &ctx.node, ctx.peers.connected()));
+        let mut running = Vec::new();
+        for state in ctx.jobs.states_mut() {
+            let view = state.member.view();
+            refresh(state, &view, &ctx.node, ctx.peers.connected());
+            running.push(self.of_job(state, &view));
+        }
         self.sleep_inhibitor.set(ctx.jobs.states().any(|state| state.author.is_some()));
         self.is_announced = ctx.node.net.is_announced();
         self.is_outdated = *ctx.node.net.outdated().borrow();
-        self.report(&ctx.jobs, ctx.node.cpus, lent, ctx.peers.count());
+        self.report(&ctx.jobs, running, ctx.node.cpus, lent, ctx.peers.count());
     }
 
-    /// Publishes the current status of the node.
-    fn report(&self, jobs: &JobTable, cpus: u16, lent: Lent, connected: usize) {
+    /// Publishes the current status of the node. `running` describes the jobs in the table.
+    fn report(
+        &self,
+        jobs: &JobTable,
+        running: Vec<JobSnapshot>,
+        cpus: u16,
+        lent: Lent,
+        connected: usize,
+    ) {
         let unsaved = jobs.states().find_map(|state| state.safekeeping.as_ref()?.problem.clone());
-        let jobs =
-            jobs.states().map(|state| self.of_job(state)).chain(self.visited.clone()).collect();
+        let jobs = running.into_iter().chain(self.visited.clone()).collect();
         let trouble = (self.is_outdated.then(outdated_key))
             .or_else(|| self.output_problem.borrow().clone())
             .or_else(|| self.input_problem.clone())
@@ -134,49 +147,35 @@ impl StatusBoard {
     /// Describes the jobs from the gate of a link, whose chunks run on `cores` cores.
     pub(super) fn of_visited<'a>(
         &self,
-        jobs: impl Iterator<Item = (&'a Manifest, u32, usize)>,
+        jobs: impl Iterator<Item = (&'a Manifest, JobId, u32, usize)>,
         cores: u16,
-    ) -> Vec<JobStatus> {
+    ) -> Vec<JobSnapshot> {
         let mut free = u64::from(cores);
-        let described = |(job, number, held): (&Manifest, u32, usize)| {
+        let described = |(manifest, job, number, held): (&Manifest, JobId, u32, usize)| {
             let held = held as u64;
             let running = free.min(held);
             free -= running;
-            JobStatus {
-                name: printable(&job.description.name),
-                held,
-                running,
-                percents: self.gauges.of(number),
-                forgotten_in: None,
-            }
+            let percents = self.gauges.of(number);
+            let activity = JobActivity { held, running, percents, ..JobActivity::default() };
+            JobSnapshot { activity, ..JobSnapshot::new(job, manifest) }
         };
         jobs.map(described).collect()
     }
 
-    fn of_job(&self, state: &JobState) -> JobStatus {
-        let view = state.member.view();
-        let me = view.members.first();
-        let (held, running) = me.map_or((0, 0), |me| (me.held, u64::from(me.load.running)));
-        let absent_for = state.author_heard.elapsed();
-        JobStatus {
-            name: printable(&state.manifest.description.name),
-            held,
-            running,
-            percents: self.gauges.of(state.number),
-            forgotten_in: state.is_author_absent().then(|| state.keep.saturating_sub(absent_for)),
-        }
+    /// Returns the identity and the counts of a job. `view` is that of its state machine.
+    pub(super) fn of_job(&self, state: &JobState, view: &View) -> JobSnapshot {
+        state.snapshot(view, self.gauges.of(state.number))
     }
 }
 
 /// Updates a job's progress report, and the list of nodes that may have the job's blobs.
-fn refresh(state: &mut JobState, node: &LocalNode, connected: &HashSet<NodeId>) {
+fn refresh(state: &mut JobState, view: &View, node: &LocalNode, connected: &HashSet<NodeId>) {
     let author = state.author_node;
     let is_connected = author.is_some_and(|node| connected.contains(&node));
     if state.author.is_some() || !state.location.left && is_connected {
         state.author_heard = Instant::now();
     }
     let is_absent = state.is_author_absent();
-    let view = state.member.view();
     let others = view.members.iter().map(|member| member.node);
     let others = others.filter(|node| Some(*node) != author && connected.contains(node)).collect();
     let author = if is_absent { None } else { author };
@@ -214,7 +213,7 @@ mod tests {
         let mut board = StatusBoard::new(watchers, output_problem, ProgressGauges::default());
         let mut trouble = |is_announced| {
             board.is_announced = is_announced;
-            board.report(&JobTable::default(), 1, Lent::default(), 1);
+            board.report(&JobTable::default(), Vec::new(), 1, Lent::default(), 1);
             board.current().trouble.map(|trouble| trouble.inline())
         };
         assert_eq!(trouble(true), None);

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use coordinator_free::Message;
-use coordinator_free::placement::StepId;
 use essaim_jobs::logs::Pieces;
 use essaim_jobs::output::archive_range;
 use essaim_jobs::step::{Preview, StepEntry};
 use essaim_jobs::{ChunkIndex, JobId, Leaf, NodeId};
 
 use super::context::Context;
+use super::steps::StepId;
 use crate::job::JobState;
 use crate::wire::{BROUGHT_BYTES, Direct};
 
@@ -90,17 +90,17 @@ pub(super) fn tell(
         return Some(pieces);
     }
     // The streams of a checked step are shown only after its check.
-    pieces.0.retain(|piece| piece.at < LIVE_BYTES && state.member.is_placed());
+    pieces.0.retain(|piece| piece.at < LIVE_BYTES && state.has_trusted_steps);
     if !has_printed || !pieces.0.is_empty() {
         ctx.node.post(author, &Direct::Stepping { job, chunk, pieces });
     }
     None
 }
 
-/// Sends the author's node a placed step's output if that is short, or else its preview, if it has one. It has just been written, so the disk is not read.
+/// Sends the author's node a trusted step's output if that is short, or else its preview, if it has one. It has just been written, so the disk is not read.
 pub(super) fn send_ahead(ctx: &Context, job: JobId, chunk: ChunkIndex, leaf: &Leaf) {
-    let is_placed_here = |state: &&JobState| state.member.is_placed() && state.author.is_none();
-    let author = ctx.jobs.get(&job).filter(is_placed_here).and_then(|state| state.author_node);
+    let is_trusted_here = |state: &&JobState| state.has_trusted_steps && state.author.is_none();
+    let author = ctx.jobs.get(&job).filter(is_trusted_here).and_then(|state| state.author_node);
     let Some(author) = author else { return };
     let Leaf::Blob(output) = *leaf else { return };
     let preview = || {

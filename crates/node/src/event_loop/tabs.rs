@@ -1,14 +1,15 @@
 //! Connects the tabs of a node to its jobs ([`crate::tabs`]). While no link is valid, the chunks
 //! of a job go straight to the worker pool, and cost nothing here.
 
+mod actions;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use coordinator_free::io::Input;
+use coordinator_free::helpers::{Part, Situation};
 use essaim_jobs::{ChunkIndex, Diagnostic, Leaf};
-use essaim_worker::{Chunk, ProgramSpec, Report, Request};
+use essaim_worker::{Chunk, ProgramSpec};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
@@ -19,14 +20,17 @@ use crate::job::JobState;
 use crate::observing::diagnosis::Cause;
 use crate::observing::diagnosis::standby::StandbyNotice;
 use crate::observing::snapshot::MemberSnapshot;
-use crate::running::prefetch::{of_ticket, ticket};
+use crate::running::prefetch::of_ticket;
 use crate::running::reports::Reporter;
-use crate::spans;
-use crate::tabs::dispatch::{Action, Dispatch, Part, Situation};
-use crate::tabs::messages::{Farewell, JOBS};
+use crate::segment::Segment;
+use crate::tabs::desk::Desk;
+use crate::tabs::messages::{Farewell, INPUT_BYTES, JOBS};
 use crate::tabs::offer::{self, BROWSERS, Offer, Prepared};
 use crate::tabs::port::{TabEvent, TabStatus};
-use crate::tabs::roster::{Answer, Roster};
+use crate::tabs::roster::Roster;
+
+/// Time for which the files of a job stay open after its end, so that pages get its picture.
+const SHOWN: Duration = Duration::from_secs(10);
 
 /// Job that tabs may see, with the files that they need.
 struct Candidate {
@@ -42,10 +46,12 @@ pub(super) struct Tabs {
     link: Option<u64>,
     roster: Roster,
     candidates: BTreeMap<u32, Candidate>,
-    /// Jobs that have been chosen for tabs. A job has no dispatch while its program is converted.
-    chosen: BTreeMap<u32, Option<(Offer, Dispatch)>>,
+    /// Jobs that have been chosen for tabs. A job has no desk while its program is converted.
+    chosen: BTreeMap<u32, Option<Desk>>,
     /// Latest converted program. The next job often has the same.
     recent: Option<Prepared>,
+    /// User's latest job that was open to the link, with the time of its end.
+    latest: Option<(Segment, Option<Instant>)>,
     events: mpsc::Sender<TabEvent>,
     status: watch::Sender<TabStatus>,
     reporter: Arc<Reporter>,
@@ -63,6 +69,7 @@ impl Tabs {
             candidates: BTreeMap::new(),
             chosen: BTreeMap::new(),
             recent: None,
+            latest: None,
             events,
             status,
             reporter,
@@ -88,6 +95,14 @@ impl Tabs {
             || ctx.node.net.swarm().is_private() && state.manifest.description.allows_browsers;
         if is_allowed && !state.is_open() {
             let obstacle = offer::obstacle(&state.manifest.description);
+            // The job may end before its program is converted, also if all its results are cached.
+            if self.link.is_some()
+                && obstacle.is_none()
+                && let Some(segment) = state.segment().filter(|_| state.is_of_user())
+            {
+                self.roster.note_job(state.location.job, manifest, false);
+                self.latest = Some((segment, None));
+            }
             let spec = offer::for_volunteers(spec);
             self.candidates.insert(state.number, Candidate { program, spec, obstacle });
         }
@@ -96,16 +111,21 @@ impl Tabs {
     /// Forgets a job that this node has closed.
     pub(super) fn on_close(&mut self, ctx: &mut Context, number: u32) {
         self.candidates.remove(&number);
-        if let Some((_, dispatch)) = self.chosen.remove(&number).flatten() {
-            dispatch.end(&mut self.roster);
+        if let Some(Some(desk)) = self.chosen.get_mut(&number) {
+            desk.dispatch.credit_time();
+            self.carry_out(ctx, number);
+        }
+        if let Some(desk) = self.chosen.remove(&number).flatten() {
+            desk.end(&mut self.roster);
             self.publish(ctx);
         }
     }
 
     /// Forgets chunks that need no result any more, or that the worker will get again.
-    pub(super) fn on_stopped(&mut self, number: u32, chunks: &[ChunkIndex]) {
-        if let Some(Some((_, dispatch))) = self.chosen.get_mut(&number) {
-            chunks.iter().for_each(|chunk| dispatch.remove(*chunk, &mut self.roster));
+    pub(super) fn on_stopped(&mut self, ctx: &mut Context, number: u32, chunks: &[ChunkIndex]) {
+        if let Some(Some(desk)) = self.chosen.get_mut(&number) {
+            chunks.iter().for_each(|chunk| desk.dispatch.remove(*chunk, &self.roster));
+            self.carry_out(ctx, number);
         }
     }
 
@@ -119,15 +139,11 @@ impl Tabs {
     ) {
         let cpu = Duration::from_micros(micros / results.len().max(1) as u64);
         for (chunk, leaf) in results {
-            let Some(Some((_, dispatch))) = self.chosen.get_mut(&number) else { return };
             // The job must hear of a tab's result before it hears of this node's.
-            carry_out(ctx, number, dispatch, &self.reporter, &self.roster);
-            let liar = dispatch.on_finished(*chunk, leaf, cpu, &mut self.roster);
-            carry_out(ctx, number, dispatch, &self.reporter, &self.roster);
-            if let Some(liar) = liar {
-                let all = self.chosen.values_mut().flatten();
-                all.for_each(|(_, dispatch)| dispatch.distrust(liar, &self.roster));
-            }
+            self.carry_out(ctx, number);
+            let Some(Some(desk)) = self.chosen.get_mut(&number) else { return };
+            desk.dispatch.on_finished(*chunk, leaf, cpu, &self.roster);
+            self.carry_out(ctx, number);
         }
     }
 
@@ -138,6 +154,7 @@ impl Tabs {
                 self.roster.tabs.values_mut().for_each(|tab| tab.dismiss(Farewell::Ended));
                 self.link = link.as_ref().map(|(link, _)| *link);
                 self.recent = None;
+                self.latest = None;
                 self.roster.is_trusted = false;
                 if let Some((link, givers)) = link {
                     self.roster.begin(link, givers);
@@ -155,6 +172,7 @@ impl Tabs {
                 let _ = done.send(());
             }
             TabEvent::Givers(to) => _ = to.send(self.roster.givers()),
+            TabEvent::LatestJob(to) => _ = self.latest.clone().map(|(segment, _)| to.send(segment)),
             TabEvent::Store(blob, to) => {
                 let jobs = self.chosen.keys().filter_map(|number| ctx.jobs.numbered(*number));
                 let mut files = jobs.flat_map(|job| {
@@ -171,17 +189,20 @@ impl Tabs {
             }
             TabEvent::Reply(connection, reply, payload) => {
                 let Some(tab) = self.roster.of_connection(connection) else { return };
-                let job = reply.job().and_then(|number| {
+                let number = reply.job();
+                let job = number.and_then(|number| {
                     Some((ctx.jobs.numbered(number)?, self.chosen.get_mut(&number)?.as_mut()?))
                 });
-                let is_expected = job.is_some_and(|(state, (_, dispatch))| {
+                let is_expected = job.is_some_and(|(state, desk)| {
                     // Other members cannot take a withheld chunk from a node that stands still.
-                    let needs_check =
-                        |chunk| !may_check(ctx, state) || state.member.is_deciding(chunk);
-                    dispatch.on_reply(tab, reply, &payload, needs_check, &mut self.roster)
+                    let may_check = may_check(ctx, state);
+                    let job = (&state.member, &*state.manifest);
+                    desk.on_reply(job, tab, (reply, &payload), may_check, &self.roster)
                 });
-                if !is_expected {
-                    self.roster.tabs.entry(tab).and_modify(|tab| tab.on_stray());
+                match number.filter(|_| is_expected) {
+                    // The tab's next message may be about a chunk that is withdrawn now.
+                    Some(number) => self.carry_out(ctx, number),
+                    None => _ = self.roster.tabs.entry(tab).and_modify(|tab| tab.on_stray()),
                 }
             }
             TabEvent::Gone(connection) => {
@@ -192,7 +213,7 @@ impl Tabs {
             TabEvent::File(name, to) => {
                 let mut offers = self.chosen.values().flatten();
                 if self.link.is_some()
-                    && let Some(file) = offers.find_map(|(offer, _)| offer.file(name))
+                    && let Some(file) = offers.find_map(|desk| desk.offer.file(name))
                 {
                     let _ = to.send(file);
                 }
@@ -204,11 +225,12 @@ impl Tabs {
 
     fn on_fetched(&mut self, ctx: &Context, number: u32, chunks: Vec<Chunk>) {
         if let Some(state) = ctx.jobs.numbered(number)
-            && let Some(Some((_, dispatch))) = self.chosen.get_mut(&number)
+            && let Some(Some(desk)) = self.chosen.get_mut(&number)
         {
             for chunk in chunks {
                 let index = of_ticket(chunk.ticket).1;
-                dispatch.add(index, chunk, state.member.is_deciding(index));
+                let is_large = chunk.input.len() > INPUT_BYTES;
+                desk.dispatch.add(&state.member, index, Arc::new(chunk), is_large);
             }
         }
     }
@@ -220,8 +242,7 @@ impl Tabs {
             Ok(program) => {
                 self.recent = Some(program.clone());
                 let offer = Offer::new(number, &state.manifest, &candidate.spec, program);
-                let dispatch = Dispatch::new(number, Arc::clone(&state.manifest), rand::random());
-                self.chosen.insert(number, Some((offer, dispatch)));
+                self.chosen.insert(number, Some(Desk::new(number, offer)));
                 state.prefetch.divert(self.events.clone());
             }
             Err(obstacle) => {
@@ -242,29 +263,19 @@ impl Tabs {
         if self.link.is_some() {
             self.choose(ctx, programs);
         }
-        for (number, job) in &mut self.chosen {
-            let Some((offer, dispatch)) = job else { continue };
+        for number in Vec::from_iter(self.chosen.keys().copied()) {
             // The job's sample may draw a new result before it is believed.
-            carry_out(ctx, *number, dispatch, &self.reporter, &self.roster);
-            let Some(state) = ctx.jobs.numbered(*number) else { continue };
-            let threads = state.member.own_threads();
-            let id = state.location.job;
+            self.carry_out(ctx, number);
+            let Some(Some(desk)) = self.chosen.get_mut(&number) else { continue };
+            let Some(state) = ctx.jobs.numbered(number) else { continue };
             let situation = Situation {
-                now: Instant::now(),
-                threads,
+                now: ctx.node.now(),
                 may_check: may_check(ctx, state),
-                room: state.member.room_for_helpers(),
-                is_dry: has_all_events
-                    && !state.member.has_more_for_worker()
-                    && state.prefetch.is_idle(),
+                has_all_inputs: has_all_events && state.prefetch.is_idle(),
             };
-            let _job = spans::job(id).entered();
-            let is_deciding = |chunk| state.member.is_deciding(chunk);
-            let helpers = dispatch.advance(&offer.order, situation, is_deciding, &mut self.roster);
-            if state.member.load().threads - threads != helpers {
-                ctx.input(id, Input::Helpers(helpers));
-            }
-            carry_out(ctx, *number, dispatch, &self.reporter, &self.roster);
+            self.roster.note_job(state.location.job, &state.manifest, false);
+            desk.dispatch.advance(&state.member, situation, &self.roster);
+            self.carry_out(ctx, number);
         }
         !self.chosen.is_empty()
     }
@@ -307,6 +318,13 @@ impl Tabs {
             .for_each(|(number, prepared)| self.on_prepared(ctx, number, Ok(prepared)));
     }
 
+    /// Closes the files of the latest job a while after its end. An open file keeps its disk space.
+    pub(super) fn close_latest(&mut self) {
+        self.latest.take_if(|(segment, ended)| {
+            segment.outputs.is_closed() && ended.get_or_insert_with(Instant::now).elapsed() >= SHOWN
+        });
+    }
+
     /// Publishes the state of the tabs, and tells the user's jobs why tabs do not run them.
     pub(super) fn publish(&self, ctx: &mut Context) {
         let is_invited = self.link.is_some();
@@ -338,8 +356,8 @@ impl Tabs {
 
     /// Returns the reason why a connected tab cannot run a job, if there is such a tab.
     fn obstacle_of_tab(&self, number: u32) -> Option<Diagnostic> {
-        let (_, dispatch) = self.chosen.get(&number)?.as_ref()?;
-        dispatch.parts.iter().find_map(|(tab, part)| {
+        let desk = self.chosen.get(&number)?.as_ref()?;
+        desk.dispatch.parts().iter().find_map(|(tab, part)| {
             let obstacle = part.obstacle.as_ref()?;
             let tab = self.roster.tabs.get(tab)?.report();
             let hint = "a newer browser, or a device with more memory, may be able to";
@@ -349,7 +367,7 @@ impl Tabs {
 
     /// Describes the tabs that work on a job, or have worked, as if they were its members.
     pub(super) fn members(&self, number: u32) -> Vec<MemberSnapshot> {
-        let Some(Some((_, dispatch))) = self.chosen.get(&number) else { return Vec::new() };
+        let Some(Some(Desk { dispatch, .. })) = self.chosen.get(&number) else { return Vec::new() };
         let member = |(tab, part): (&u32, &Part)| {
             let report = self.roster.tabs.get(tab)?.report();
             let cores = if part.is_able() { report.cores } else { 0 };
@@ -366,74 +384,11 @@ impl Tabs {
                 delay: part.obstacle.clone().or(loading),
             })
         };
-        dispatch.parts.iter().filter_map(member).collect()
+        dispatch.parts().iter().filter_map(member).collect()
     }
 }
 
 /// True if this node can run chunks of a job now. A node without cores always has one for checks.
 fn may_check(ctx: &Context, state: &JobState) -> bool {
     state.may_run() && (state.member.own_threads() > 0 || ctx.node.cpus == 0)
-}
-
-/// Carries out the actions of a job's dispatch.
-fn carry_out(
-    ctx: &mut Context,
-    number: u32,
-    dispatch: &mut Dispatch,
-    reporter: &Arc<Reporter>,
-    roster: &Roster,
-) {
-    let Some(job) = ctx.jobs.by_number(number) else { return };
-    let mut chunks = Vec::new();
-    let mut fetched = Vec::new();
-    let mut accepted = Vec::new();
-    for action in dispatch.actions.drain(..) {
-        match action {
-            Action::Run(chunk) => chunks.push(chunk),
-            Action::Fetch(chunk) => fetched.push(chunk),
-            Action::Started(chunk) => ctx.input(job, Input::Started { chunk }),
-            Action::Withheld(chunk) => ctx.input(job, Input::Withheld(chunk)),
-            Action::Helped(helper, chunk, digest) => {
-                ctx.input(job, Input::Helped { helper, chunk, digest });
-            }
-            Action::Caught(helper) => ctx.input(job, Input::Caught(helper)),
-            Action::Credit(tab, chunk) => {
-                if let Some((author, tab)) = ctx.jobs.author_mut(&job).zip(roster.tabs.get(&tab)) {
-                    author.outputs.runs().add_tab(chunk.0, tab.id, || tab.report().label());
-                }
-            }
-            Action::Accept(chunk, answer) => {
-                ctx.input(job, Input::Accepted { helper: answer.tab, chunk });
-                accepted.push((chunk, answer));
-            }
-        }
-    }
-    let Some(state) = ctx.jobs.get(&job) else { return };
-    if !chunks.is_empty() {
-        let role = state.manifest.description.purpose.role();
-        ctx.node.pool.submit(Request::Run { job: number.into(), role, chunks });
-    }
-    if !fetched.is_empty() && !state.prefetch.push(fetched.clone()) {
-        dispatch.actions.extend(fetched.into_iter().map(Action::Fetch));
-    }
-    if accepted.is_empty() {
-        return;
-    }
-    // The time that a tab claims would buy it influence.
-    let micros = dispatch.chunk_time.unwrap_or_default().as_micros() as u64;
-    let reporter = Arc::clone(reporter);
-    ctx.tasks.spawn_event(async move {
-        let finished = |(chunk, answer): &(ChunkIndex, Answer)| Report::Finished {
-            ticket: ticket(number, *chunk),
-            at: 0,
-            output: Bytes::copy_from_slice(answer.output()),
-            cpu_micros: micros,
-            wall_micros: micros,
-            fuel: None,
-            // Only the tab knows, so later jobs take the output only if they have the same limits.
-            met_limit: true,
-        };
-        reporter.take_later(accepted.iter().map(finished).collect()).await;
-        None
-    });
 }

@@ -38,5 +38,5 @@ fn count(results: Vec<(ChunkIndex, Leaf)>, blobs: &Blobs) -> Tally {
 fn has_failed(bytes: Blob) -> bool {
     let output =
         SealedOutput { bytes, worker: essaim_jobs::NodeId([0; 32]), failed: false, cpu: None };
-    matches!(output.ending(), Ok(Some((1.., _))))
+    output.has_failed_command()
 }

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use essaim_jobs::{AuthorId, ChunkIndex, Leaf, Manifest, NodeId, bounds, decode};
+use coordinator_free::helpers::WINDOW;
+use essaim_jobs::{AuthorId, ChunkIndex, JobId, Leaf, Manifest, NodeId, bounds, decode};
 use essaim_store::Blobs;
 use essaim_worker::{Chunk, ProgramId, Request};
 use tokio::sync::{mpsc, watch};
@@ -18,10 +19,10 @@ use crate::running::prefetch::ticket;
 use crate::running::reports::{PoolEvent, QuotaOwners};
 use crate::running::source::{BlobError, BlobSource, Holders};
 use crate::tabs::card::Word;
-use crate::tabs::dispatch::REASON_BYTES;
+use crate::tabs::desk::REASON_BYTES;
 use crate::tabs::messages::{
-    ALIVE_EVERY, INPUT_BYTES, JOBS, OUTPUT_BYTES, Order, PART_BYTES, Reply, SILENCE, WINDOW,
-    framed, unframed,
+    ALIVE_EVERY, INPUT_BYTES, JOBS, OUTPUT_BYTES, Order, PART_BYTES, Reply, SILENCE, framed,
+    unframed,
 };
 use crate::tabs::offer::{for_volunteers, obstacle};
 
@@ -50,6 +51,7 @@ pub(super) struct Visit {
 }
 
 struct Job {
+    id: JobId,
     /// Number of the job in the worker pool.
     number: u32,
     manifest: Arc<Manifest>,
@@ -121,9 +123,9 @@ impl Visit {
         self.heard.elapsed() > SILENCE
     }
 
-    /// Returns each job with its number in the worker pool, and the number of its chunks there.
-    pub(super) fn jobs(&self) -> impl Iterator<Item = (&Manifest, u32, usize)> {
-        self.jobs.values().map(|job| (&*job.manifest, job.number, job.chunks.len()))
+    /// Returns each job with its identifier, its number in the worker pool, and the number of its chunks there.
+    pub(super) fn jobs(&self) -> impl Iterator<Item = (&Manifest, JobId, u32, usize)> {
+        self.jobs.values().map(|job| (&*job.manifest, job.id, job.number, job.chunks.len()))
     }
 
     pub(super) fn end(mut self, ctx: &Context, programs: &mut Programs) {
@@ -216,6 +218,7 @@ impl Visit {
         self.jobs.insert(
             job,
             Job {
+                id: manifest.id(),
                 number,
                 manifest,
                 program,

@@ -20,7 +20,7 @@ use super::hours::{Hours, Moment};
 use super::load::LoadMeter;
 use super::power::Power;
 use crate::failure::Watch;
-use crate::observing::status::LendingLimit;
+use crate::observing::snapshot::LendingLimit;
 use crate::tuning::TUNING;
 
 /// Processor load of other programs that is small enough to ignore, in cores. No machine is

@@ -7,6 +7,7 @@ pub mod diagnosis;
 pub mod outcome;
 pub mod snapshot;
 pub mod status;
+pub mod stored;
 pub mod text_position;
 pub mod timeline;
 pub mod work_done;

@@ -37,6 +37,8 @@ pub struct JobOutcome {
     failed_chunks: Option<IntervalSet>,
     /// Chunks without a final result. `None` if they are too scattered to be listed.
     unfinished_chunks: Option<IntervalSet>,
+    /// Time at which the job was submitted, in milliseconds since 1970, if that is known.
+    pub created_ms: Option<u64>,
     /// Time at which the job ended, in milliseconds since 1970.
     pub ended_ms: u64,
     /// True if peers continue the job, because its author's node has handed it over to them.
@@ -59,7 +61,7 @@ impl JobOutcome {
         let command = segment.inputs.command();
         segment.outputs.look_for_parts();
         let sealed = segment.outputs.sealed();
-        let failed = segment.outputs.failed();
+        let mut failed = segment.outputs.failed();
         let unfinished = IntervalSet::from(0..manifest.chunks).difference(&sealed);
         let mut findings = evidence.of_end(reason, &failed, me, Instant::now());
         let divided = segment.outputs.divided();
@@ -68,6 +70,13 @@ impl JobOutcome {
         });
         findings.splice(1..1, failed.iter().take(FINDINGS).map(Finding::of_given_up));
         findings.truncate(FINDINGS);
+        // A detached command with any exit status has an output.
+        if manifest.description.program.native().is_some_and(|native| native.step.is_some()) {
+            let has_failed = |chunk: &u32| {
+                segment.outputs.get(*chunk).is_some_and(|output| output.has_failed_command())
+            };
+            failed.union(&sealed.iter().filter(has_failed).collect());
+        }
         ChunkLabels::new(segment).complete(&mut findings, me);
         JobOutcome {
             job: manifest.id().to_string(),
@@ -78,6 +87,7 @@ impl JobOutcome {
             failed: failed.len() as u32,
             failed_chunks: Some(failed).filter(is_short),
             unfinished_chunks: Some(unfinished).filter(is_short),
+            created_ms: Some(manifest.created_ms),
             ended_ms: since_1970().as_millis() as u64,
             is_handed_over,
             command,
@@ -112,6 +122,7 @@ impl JobOutcome {
             failed: failed.len() as u32,
             failed_chunks: set(failed),
             unfinished_chunks: set(cancelled),
+            created_ms: Some(manifest.created_ms),
             ended_ms: since_1970().as_millis() as u64,
             is_handed_over: false,
             command: None,
@@ -341,6 +352,7 @@ mod tests {
             failed: failed.len() as u32,
             failed_chunks: set(failed),
             unfinished_chunks: set(unfinished),
+            created_ms: None,
             ended_ms: 0,
             is_handed_over: false,
             command: None,

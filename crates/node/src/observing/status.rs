@@ -1,11 +1,12 @@
 //! Status of a node that lends its cores.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use essaim_jobs::Diagnostic;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+use super::snapshot::{JobSnapshot, LendingLimit};
 
 /// Describes the problem of a machine that has missed the latest key of its private swarm.
 #[must_use]
@@ -28,31 +29,14 @@ pub struct Status {
     pub why: Option<LendingLimit>,
     /// Number of peers connected to the node.
     pub connected: usize,
-    /// Jobs in which the node takes part.
-    pub jobs: Vec<JobStatus>,
+    /// Jobs in which the node takes part, with their counts alone.
+    pub jobs: Vec<JobSnapshot>,
     /// Number of chunks run by the node since it started.
     pub chunks_run: u64,
     /// Number of chunks that have failed on the node since it started. `chunks_run` includes them.
     pub chunks_failed: u64,
     /// Current problem of the node, such as a full disk or a failure to join a job.
     pub trouble: Option<Diagnostic>,
-}
-
-/// Status of a job in which a node takes part.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct JobStatus {
-    /// Human-readable name of the job, safe to print on a terminal.
-    pub name: String,
-    /// Number of unfinished chunks assigned to the node. They are queued, running, or run and not
-    /// yet collected by the author.
-    pub held: u64,
-    /// Number of chunks currently running on the node.
-    pub running: u64,
-    /// Progress reported by the running chunks, in percent.
-    pub percents: Vec<u8>,
-    /// Remaining time until the node gives up the job of an absent author. `None` if the author is
-    /// present.
-    pub forgotten_in: Option<Duration>,
 }
 
 /// People for whom a node works now.
@@ -93,18 +77,4 @@ pub enum PleaState {
     Blocked,
     /// The link has ended.
     Ended,
-}
-
-/// Reason why a node lends fewer cores than its owner allows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "kebab-case")]
-pub enum LendingLimit {
-    /// The owner has paused the node.
-    Paused,
-    /// The machine runs on battery.
-    OnBattery,
-    /// The current time is outside the lending hours.
-    OutsideHours,
-    /// Other programs use the machine's cores.
-    Others,
 }

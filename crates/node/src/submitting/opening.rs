@@ -46,21 +46,6 @@ impl Node {
         Draft::new(self.home())
     }
 
-    /// Returns the unfinished jobs that are saved in this node's home, with their progress. Jobs
-    /// that only serve other jobs are left out.
-    ///
-    /// # Errors
-    /// Returns an error if the home's database cannot be read.
-    pub async fn saved_jobs(&self) -> Result<Vec<(Manifest, Progress)>, StoreError> {
-        let saved = SavedJob::all(&self.home)?;
-        let describe = move || -> Result<Vec<_>, StoreError> {
-            let saved = saved.iter().filter(|job| !job.is_auxiliary());
-            saved.map(|job| Ok((job.row().manifest.body.clone(), saved_progress(job)?))).collect()
-        };
-        let described = tokio::task::spawn_blocking(describe).await;
-        described.unwrap_or_else(|error| Err(StoreError::Io(std::io::Error::other(error))))
-    }
-
     /// Returns the latest saved job that does the same work as a new job. `manifest` describes the
     /// new job. The chunks, the inputs, the output files and the number of copies are the same.
     fn same_job(
@@ -196,6 +181,7 @@ impl Node {
             work: Default::default(),
             usage: Default::default(),
             acquainted: Default::default(),
+            unwelcomed: Default::default(),
             newcomers: Default::default(),
             holders,
             trouble: None,
@@ -341,20 +327,6 @@ fn as_continuation(old: &Manifest, new: &Manifest, home: &Path) -> Manifest {
 async fn all_peers(net: &net::Handle) -> Holders {
     let others = net.peers().await.into_iter().map(|peer| peer.node).collect();
     Holders { author: None, others, is_patient: true }
-}
-
-/// Returns the progress of a job that is saved on the disk.
-///
-/// # Errors
-/// Returns an error if the home's database cannot be read.
-pub fn saved_progress(saved: &SavedJob) -> Result<Progress, StoreError> {
-    let (sealed, given_up) = saved.collected()?;
-    Ok(Progress {
-        sealed: sealed as u32,
-        given_up: given_up as u32,
-        chunks: saved.row().manifest.body.chunks,
-        ..Progress::default()
-    })
 }
 
 /// Returns the cache key that lets later jobs find the outputs of a job. The key is valid for

@@ -16,9 +16,8 @@ pub const PART_BYTES: usize = 64 << 10;
 const HEAD_BYTES: usize = 4 << 10;
 /// Maximum length of a tab's message, in bytes.
 pub const TAB_MESSAGE_BYTES: usize = 4 + HEAD_BYTES + PART_BYTES;
-/// Maximum number of jobs that a tab has at once, and of the chunks of one job.
+/// Maximum number of jobs that a tab has at once.
 pub const JOBS: usize = 8;
-pub const WINDOW: usize = 256;
 /// Interval between two signs of life, from either side.
 pub const ALIVE_EVERY: Duration = Duration::from_secs(2);
 /// Time without a message after which the other side counts as gone. It is frozen, or has lost its network.

@@ -9,13 +9,13 @@
 //! | [`card`] | the signed description of a link, and the messages in its network |
 //! | [`givers`] | what the holders of a link have given, across restarts |
 //! | [`port`] | the connections of tabs, as the server of the link sees them |
-//! | [`dispatch`] | decides for one job which chunks run in tabs, and which at this node |
+//! | [`desk`] | passes the orders and replies of one job between the tabs and the core's dispatch |
 //! | [`roster`] | the known tabs, and the limits on their number and memory |
 //! | [`offer`] | decides if tabs may run a job, and prepares its files |
 //! | [`messages`] | the messages between the node and a tab |
 
 pub mod card;
-pub mod dispatch;
+pub mod desk;
 pub mod gate;
 pub mod givers;
 pub mod messages;

@@ -16,6 +16,7 @@ use super::givers::Givers;
 use super::messages::{ALIVE_EVERY, Farewell, Order, PART_BYTES, Reply, SILENCE, TabHello, framed};
 use super::offer::Prepared;
 use super::roster::{Seat, TabReport};
+use crate::segment::Segment;
 
 /// Maximum number of queued events of all tabs. Each has at most one part of an output.
 const EVENTS: usize = 64;
@@ -33,6 +34,8 @@ pub enum TabEvent {
     Named(NodeId, bool, oneshot::Sender<()>),
     /// Request for the record of the latest link.
     Givers(oneshot::Sender<Givers>),
+    /// Request for the files of the user's latest job that was open to the link. It is dropped if there are none.
+    LatestJob(oneshot::Sender<Segment>),
     /// Request for the node's store, which is dropped unless tabs may have this blob.
     Store(BlobId, oneshot::Sender<Arc<Blobs>>),
     /// A tab has connected with a link. The channel receives its description if it is admitted,
@@ -187,6 +190,12 @@ impl TabPort {
     /// Waits until there is a job that tabs would work on, or until the node has ended.
     pub async fn wait_for_job(&self) {
         let _ = self.status.clone().wait_for(|status| !status.jobs.is_empty()).await;
+    }
+
+    /// Returns the files of the user's latest job that was open to the link. They stay open for a while after the job's
+    /// end, even if they are deleted.
+    pub async fn latest_job(&self) -> Option<Segment> {
+        self.ask(TabEvent::LatestJob).await
     }
 
     /// Returns the record of the latest link, unless the node has ended.

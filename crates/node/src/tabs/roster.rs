@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use coordinator_free::Standing;
+use coordinator_free::helpers::{self, Helper};
 use essaim_base::blob::reserve_transient;
 use essaim_jobs::{JobId, Manifest, NodeId, bounds, printable_line};
 use essaim_net::link_of;
@@ -328,20 +329,17 @@ impl Roster {
         }
     }
 
-    /// True if the results of a tab need no checks.
-    pub fn trusts(&self, tab: u32) -> bool {
-        self.is_trusted && self.tabs.get(&tab).is_some_and(|tab| tab.standing.wrong == 0)
+    /// Queues an order for a tab.
+    pub fn send(&mut self, tab: u32, order: Order) {
+        if let Some(tab) = self.tabs.get_mut(&tab) {
+            tab.send(order);
+        }
     }
 
     /// Returns the number of the tab with a connection.
     pub fn of_connection(&self, connection: u64) -> Option<u32> {
         let mut tabs = self.tabs.iter();
         tabs.find(|(_, tab)| tab.connection() == Some(connection)).map(|(number, _)| *number)
-    }
-
-    /// True if the results of a tab take less than half of the memory that they may.
-    pub fn has_room(&self, tab: u32) -> bool {
-        self.used(tab).into_iter().zip(BYTES).all(|(used, most)| used < most / 2)
     }
 
     /// Appends a part to the output that a tab sends. Returns `None` if that exceeds a limit.
@@ -371,8 +369,31 @@ impl Roster {
     }
 }
 
+impl helpers::Roster for Roster {
+    fn numbers(&self) -> impl Iterator<Item = u32> {
+        self.tabs.keys().copied()
+    }
+
+    fn helper(&self, number: u32) -> Option<Helper> {
+        let tab = self.tabs.get(&number)?;
+        Some(Helper {
+            connection: tab.connection(),
+            cores: tab.cores(),
+            standing: tab.standing,
+            is_trusted: self.is_trusted && tab.standing.wrong == 0,
+        })
+    }
+
+    /// True if the results of a tab take less than half of the memory that they may.
+    fn has_room(&self, tab: u32) -> bool {
+        self.used(tab).into_iter().zip(BYTES).all(|(used, most)| used < most / 2)
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use helpers::Roster as _;
+
     use super::*;
 
     /// Connects a tab, and returns its number or the reason for its refusal.

@@ -32,6 +32,8 @@ pub(super) enum Followed {
     Failed { machine: Option<String>, note: FailureNote, is_shown: bool },
     /// No machine has run the step.
     Unplaced(Error),
+    /// The node has ended, perhaps after the step has made its changes.
+    Lost,
 }
 
 /// Returns the error for a node that has ended before its step.
@@ -58,7 +60,7 @@ impl Following<'_> {
                 Some(StepUpdate::News(news)) => news,
                 Some(StepUpdate::Ended(Ok(end))) => break end,
                 Some(StepUpdate::Ended(Err(error))) => return Ok(Followed::Unplaced(error)),
-                None => return Ok(Followed::Unplaced(gone())),
+                None => return Ok(Followed::Lost),
             };
             match news {
                 StepNews::Printed(run, pieces) if self.is_live => {

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
+use essaim_jobs::bounds::cut;
 use essaim_jobs::{Diagnostic, printable_line};
 use essaim_node::{ChunkLabels, Segment};
 use essaim_service::report::format::count;
@@ -20,6 +21,9 @@ use crate::output::{Contents, JobLog, Loose, OutputError, Reader};
 
 /// Highest exit status for the failed steps of a series, as in GNU parallel.
 const MOST_FAILED: u64 = 101;
+/// Maximum number of the failed commands that the error of a series names, and the maximum length of each, in bytes.
+const NAMED: usize = 3;
+const NAMED_BYTES: usize = 200;
 
 /// Places of the files of a step.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -115,6 +119,7 @@ impl Landing {
     ) -> Reader {
         Box::new(move |segments, _| {
             let mut statuses = Vec::new();
+            let mut named = Vec::new();
             let open_log = |path| JobLog::open(path, options.appends_log, Some(0), &reporter);
             let mut log = options.job_log.as_deref().map(open_log).transpose()?;
             for segment in segments {
@@ -156,22 +161,28 @@ impl Landing {
                     }
                     add_to_log(status)?;
                     statuses.extend((status != 0).then_some(status));
+                    if status != 0 && self.is_series && named.len() < NAMED {
+                        let script = printable_line(&labels.script(chunk).unwrap_or_default());
+                        named.push(format!("`{}` (status {status})", cut(script, NAMED_BYTES)));
+                    }
                 }
             }
-            if let Some(error) = self.failure(&statuses) {
+            if let Some(error) = self.failure(&statuses, &named) {
                 failure.get_or_init(|| error);
             }
             Ok(())
         })
     }
 
-    /// Returns the error for the exit statuses of the commands that have failed, if any has.
-    fn failure(&self, statuses: &[u8]) -> Option<Error> {
+    /// Returns the error for the exit statuses of the commands that have failed, if any has. The first ones are `named`.
+    fn failure(&self, statuses: &[u8], named: &[String]) -> Option<Error> {
         let first = *statuses.first()?;
         let hint = "read what it has printed above";
         Some(if self.is_series {
             let failed = statuses.len() as u64;
-            let message = format!("{} failed", count(failed, "command"));
+            let more = if named.len() < statuses.len() { ", and more" } else { "" };
+            let message =
+                format!("{} failed: {}{more}", count(failed, "command"), named.join(", "));
             Error::new(message, hint).with_status(failed.min(MOST_FAILED) as u8)
         } else {
             let message = format!("the command has ended with exit status {first}");

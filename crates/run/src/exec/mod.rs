@@ -302,7 +302,7 @@ impl Exec {
         };
         let end =
             following.until_end(&mut running, on_news).await.map_err(|error| self.error(error))?;
-        if !matches!(end, Followed::Unplaced(_)) {
+        if !matches!(end, Followed::Unplaced(_) | Followed::Lost) {
             last_word.withdraw();
         }
         let run = trace.as_ref().map(Trace::id);
@@ -318,6 +318,7 @@ impl Exec {
         };
         match end {
             Followed::Unplaced(error) => Err(self.error(error)),
+            Followed::Lost => Err(self.error(gone())),
             Followed::Exited { machine, status, output } => {
                 drops.report(&self.reporter);
                 if status != 0 {

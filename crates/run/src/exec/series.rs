@@ -12,7 +12,7 @@ use std::rc::{Rc, Weak};
 use essaim_jobs::bounds::ARG_BYTES;
 use essaim_jobs::native::{SLOT, Software};
 use essaim_jobs::step::{Process, Step};
-use essaim_jobs::{BlobId, FailureNote, encode};
+use essaim_jobs::{BlobId, FailureKind, FailureNote, encode};
 use essaim_node::{Receipt, StepNews};
 use essaim_service::report::{Error, Reporter, Writer};
 use essaim_service::{Service, StepOrder};
@@ -294,6 +294,10 @@ impl Series {
         };
         Ok(match following.until_end(&mut running, on_news).await? {
             Followed::Unplaced(error) => SeriesEnd::Unplaced(error),
+            Followed::Lost => {
+                let note = FailureNote::new(FailureKind::Worker, "its node has ended", "");
+                SeriesEnd::Failed(None, note, gone())
+            }
             Followed::Exited { machine, status, output } => {
                 if status != 0 {
                     report_secrets();

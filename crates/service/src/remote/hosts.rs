@@ -1,9 +1,10 @@
 //! Workers of one node on hosts: their start, their return after a loss, and the messages about them.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use essaim_base::locking::Locking;
 use essaim_base::machine::all_cpus;
 use essaim_jobs::NodeId;
 use essaim_net as net;
@@ -11,7 +12,7 @@ use essaim_node::{Node, StartingHosts};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::login::Login;
 use super::session::{End, LOGINS, Sessions, Ssh};
@@ -34,7 +35,42 @@ enum State {
     Starting(Option<Error>),
     Joined(NodeId),
     Lost,
+    /// All logins have failed, the last one at this time. A later command may ask for further ones.
+    Failed(Instant),
     Ended,
+}
+
+impl State {
+    /// True if the host has no worker, and none is on its way.
+    fn is_over(&self) -> bool {
+        matches!(self, State::Failed(_) | State::Ended)
+    }
+}
+
+/// Messages about hosts.
+#[derive(Debug)]
+struct Messages {
+    reporter: Reporter,
+    /// Failures that have been reported, each with the name of its host, the latest last.
+    failures: Mutex<Vec<Error>>,
+}
+
+impl Messages {
+    /// Reports that a host has no worker, unless the same has been said.
+    fn failed(&self, login: &Login, error: &Error) {
+        let named = error.clone().in_context(format!("host {login}"));
+        let mut failures = self.failures.locked();
+        if failures.iter().all(|known| known.parts() != named.parts()) {
+            failures.push(named);
+            self.report(login, error, "host-failed");
+        }
+    }
+
+    fn report(&self, login: &Login, error: &Error, name: &'static str) {
+        let (message, hint) = error.parts();
+        let fields = json!({ "host": login.to_string(), "message": message, "hint": hint });
+        self.reporter.report(format!("essaim: host {login}: {error}"), name, fields);
+    }
 }
 
 /// Workers on hosts. They end when this value is dropped.
@@ -43,7 +79,7 @@ pub struct Hosts {
     logins: Vec<Login>,
     states: watch::Sender<Vec<State>>,
     sessions: Arc<Sessions>,
-    reporter: Reporter,
+    messages: Arc<Messages>,
     tasks: JoinSet<()>,
     /// True if the workers are to keep detached jobs after their logins.
     pub(crate) are_lasting: bool,
@@ -75,26 +111,32 @@ impl Hosts {
         let are_lasting = ssh.is_lasting;
         let sessions = Arc::new(Sessions::new(net.clone(), ssh, reporter.clone()));
         let states = watch::Sender::new(vec![State::Starting(None); logins.len()]);
+        let messages = Arc::new(Messages { reporter, failures: Mutex::default() });
         let mut tasks = JoinSet::new();
         let pause = first_pause(logins.len());
         for (at, login) in logins.iter().cloned().enumerate() {
             let sessions = sessions.clone();
             let states = states.clone();
-            let reporter = reporter.clone();
+            let messages = messages.clone();
             tasks.spawn(async move {
                 let set = |state| states.send_modify(|all| all[at] = state);
-                keep(&sessions, &login, pause, &reporter, set).await;
+                let is_wanted = |all: &Vec<State>| !all[at].is_over();
+                while let Err(error) = keep(&sessions, &login, pause, &messages, set).await {
+                    messages.failed(&login, &error);
+                    set(State::Failed(Instant::now()));
+                    // This task has a sender, too.
+                    let _ = states.subscribe().wait_for(is_wanted).await;
+                }
                 set(State::Ended);
             });
         }
-        Ok(Hosts { logins, states, sessions, reporter, tasks, are_lasting })
+        Ok(Hosts { logins, states, sessions, messages, tasks, are_lasting })
     }
 
     /// Guesses the number of cores on the hosts that have not failed, before they have told it.
     pub fn expected_cores(&self) -> u32 {
         let states = self.states.borrow();
-        let hosts =
-            self.logins.iter().zip(&*states).filter(|(_, state)| !matches!(state, State::Ended));
+        let hosts = self.logins.iter().zip(&*states).filter(|(_, state)| !state.is_over());
         hosts.map(|(login, _)| u32::from(login.cores.map_or_else(all_cpus, u16::from))).sum()
     }
 
@@ -111,7 +153,7 @@ impl Hosts {
             let states = states.borrow();
             let hosts = logins.iter().zip(&*states);
             let starting = hosts.filter(|(_, state)| matches!(state, State::Starting(_)));
-            let has_hope = states.iter().any(|state| !matches!(state, State::Ended));
+            let has_hope = !states.iter().all(State::is_over);
             has_hope.then(|| starting.map(|(login, _)| login.to_string()).collect())
         })
     }
@@ -126,7 +168,7 @@ impl Hosts {
                 for (latest, state) in latest.iter_mut().zip(now) {
                     let present = match state {
                         State::Joined(worker) => Some(worker),
-                        State::Ended => None,
+                        State::Failed(_) | State::Ended => None,
                         State::Starting(_) | State::Lost => continue,
                     };
                     if let Some(lost) = std::mem::replace(latest, present)
@@ -170,18 +212,36 @@ impl Hosts {
     pub fn report_failures(&self) {
         for (login, state) in self.logins.iter().zip(&*self.states.borrow()) {
             if let State::Starting(Some(error)) = state {
-                report(&self.reporter, login, error, "host-failed");
+                self.messages.failed(login, error);
             }
         }
+    }
+
+    /// Begins to log in again to the hosts that have failed a while ago. The user may have repaired them.
+    pub(crate) fn retry(&self) {
+        let is_due =
+            |state: &State| matches!(state, State::Failed(at) if at.elapsed() >= MIN_BACKOFF);
+        if self.states.borrow().iter().any(is_due) {
+            self.messages.failures.locked().clear();
+            self.states.send_modify(|all| {
+                all.iter_mut()
+                    .filter(|state| is_due(state))
+                    .for_each(|state| *state = State::Starting(None));
+            });
+        }
+    }
+
+    /// Returns the failure that has been reported last, with the name of its host.
+    pub(crate) fn last_failure(&self) -> Option<Error> {
+        self.messages.failures.locked().last().cloned()
     }
 
     /// Waits until a worker has joined, and returns true, or until none can.
     pub fn first(&self) -> impl Future<Output = bool> + use<> {
         let mut states = self.states.subscribe();
         async move {
-            let has_ended = |all: &[State]| all.iter().all(|state| matches!(state, State::Ended));
             let is_up = |all: &[State]| all.iter().any(|state| matches!(state, State::Joined(_)));
-            let known = states.wait_for(|all| is_up(all) || has_ended(all)).await;
+            let known = states.wait_for(|all| is_up(all) || all.iter().all(State::is_over)).await;
             known.is_ok_and(|all| is_up(&all))
         }
     }
@@ -196,19 +256,19 @@ impl Hosts {
             match state {
                 // That was reported at the beginning.
                 State::Starting(_) if self.are_lasting => {}
-                State::Starting(Some(error)) => {
-                    report(&self.reporter, login, &error, "host-failed");
-                }
+                State::Starting(Some(error)) => self.messages.failed(login, &error),
                 State::Starting(None) => {
-                    let message = format!("essaim: host {login} was not ready before the end");
-                    self.reporter.report(
+                    let message = format!(
+                        "essaim: host {login} was not ready before the end: the job was shorter than the login"
+                    );
+                    self.messages.reporter.report(
                         message,
                         "host-late",
                         json!({ "host": login.to_string() }),
                     );
                 }
                 State::Joined(worker) => workers.push(worker),
-                State::Lost | State::Ended => {}
+                State::Lost | State::Failed(_) | State::Ended => {}
             }
         }
         workers
@@ -221,49 +281,46 @@ fn first_pause(hosts: usize) -> Duration {
     (MIN_BACKOFF * hosts.div_ceil(LOGINS) as u32).min(MAX_BACKOFF)
 }
 
-/// Keeps a worker on a host. Returns if the worker leaves by itself, or if it has never worked.
+/// Keeps a worker on a host, until it leaves by itself.
+///
+/// # Errors
+/// Returns an error if the host has never had a worker, and further logins would be in vain.
 async fn keep(
     sessions: &Sessions,
     login: &Login,
     mut wait: Duration,
-    reporter: &Reporter,
+    messages: &Messages,
     set: impl Fn(State),
-) {
+) -> Result<(), Error> {
     let mut has_worked = false;
-    for tried in 1.. {
+    let mut tried = 0;
+    loop {
+        tried += 1;
         let mut has_joined = false;
         let on_joined = |worker: NodeId| {
             has_joined = true;
             set(State::Joined(worker));
-            reporter.record(
+            messages.reporter.record(
                 "host-joined",
                 json!({ "host": login.to_string(), "peer": worker.to_string() }),
             );
         };
         match sessions.run(login, on_joined).await {
-            End::Left => return,
+            End::Left => return Ok(()),
             End::Failed(error) | End::Unreached(error) if has_joined => {
                 let error = Error::new(error.parts().0, "essaim logs in there again by itself");
-                report(reporter, login, &error, "host-lost");
+                messages.report(login, &error, "host-lost");
                 set(State::Lost);
                 has_worked = true;
                 wait = MIN_BACKOFF;
             }
             _ if has_worked => {}
             End::Unreached(error) if tried < TRIES => set(State::Starting(Some(error))),
-            End::Failed(error) | End::Unreached(error) => {
-                return report(reporter, login, &error, "host-failed");
-            }
+            End::Failed(error) | End::Unreached(error) => return Err(error),
         }
         sleep(wait.mul_f64(rand::random_range(0.5..1.0))).await;
         wait = (2 * wait).min(MAX_BACKOFF);
     }
-}
-
-fn report(reporter: &Reporter, login: &Login, error: &Error, name: &'static str) {
-    let (message, hint) = error.parts();
-    let fields = json!({ "host": login.to_string(), "message": message, "hint": hint });
-    reporter.report(format!("essaim: host {login}: {error}"), name, fields);
 }
 
 #[cfg(test)]

@@ -67,6 +67,7 @@ const ADD_ONS: [(&str, &[&str]); 6] = [
             "/var/cache/fontconfig",
             "~/.cache/fontconfig",
             "~/.config/fontconfig",
+            "~/.fontconfig",
             "~/.fonts",
             "~/.local/share/fonts",
         ],

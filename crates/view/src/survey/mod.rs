@@ -20,6 +20,7 @@ use crate::secrets::is_secret_file;
 use crate::wire::{RawPath, Setting};
 
 pub(crate) use self::software::{interpreter, needed_by, prefix_of};
+pub use self::variables::job_server_files;
 pub(crate) use self::words::paths_in;
 
 /// Files that lie at the top of a project.

@@ -40,13 +40,14 @@ const SEARCHED: [&str; 24] = [
 /// Variables with the path of a command.
 const PROGRAMS: [&str; 2] = ["CONDA_EXE", "MAMBA_EXE"];
 /// Software and data for it in the home folder.
-const AT_HOME: [&str; 20] = [
+const AT_HOME: [&str; 21] = [
     ".local/lib",
     ".local/pipx",
     ".local/share/pipx",
     ".local/share/uv/python",
     ".local/share/uv/tools",
     ".local/share/fonts",
+    ".fontconfig",
     ".fonts",
     ".config/fontconfig",
     ".config/matplotlib",

@@ -34,6 +34,8 @@ const LOCAL: [&str; 18] = [
 const LOCAL_FAMILIES: [&str; 4] = ["DBUS_", "XDG_SESSION", "SLURM_", "ESSAIM_"];
 /// Variables that can name the job server of make.
 const MAKE_FLAGS: [&str; 3] = ["MAKEFLAGS", "MFLAGS", "CARGO_MAKEFLAGS"];
+/// Beginning of the flags in them that name it.
+const JOB_SERVER: &str = "--jobserver-";
 /// Variables that are local only if they name a folder. `TEMP=310` is a temperature.
 const LOCAL_FOLDERS: [&str; 2] = ["TMP", "TEMP"];
 /// Beginnings of the names of the variables that differ between two terminals of a user.
@@ -122,12 +124,21 @@ pub(super) fn of(survey: &Survey, folder: &Path) -> Vec<Variable> {
     all.chain([("PWD".into(), folder.into())]).collect()
 }
 
+/// Returns the numbers of the open files that a process with these variables has for the job server of make or cargo.
+#[must_use]
+pub fn job_server_files(variables: &[(OsString, OsString)]) -> Vec<u32> {
+    let of_make = variables.iter().filter(|(name, _)| MAKE_FLAGS.iter().any(|other| name == other));
+    let flags = of_make.filter_map(|(_, value)| value.to_str()).flat_map(|value| value.split(' '));
+    let pipes = flags.filter_map(|flag| flag.strip_prefix(JOB_SERVER)?.split_once('='));
+    pipes.flat_map(|(_, ends)| ends.split(',')).filter_map(|end| end.parse().ok()).collect()
+}
+
 /// Returns the flags of make without those that concern its pipe, which no other machine has.
 fn without_job_server(flags: &str) -> String {
     let is_count = |word: &str| {
         word.strip_prefix("-j").is_some_and(|count| count.bytes().all(|byte| byte.is_ascii_digit()))
     };
-    let kept = flags.split(' ').filter(|word| !word.starts_with("--jobserver-") && !is_count(word));
+    let kept = flags.split(' ').filter(|word| !word.starts_with(JOB_SERVER) && !is_count(word));
     kept.collect::<Vec<_>>().join(" ")
 }
 

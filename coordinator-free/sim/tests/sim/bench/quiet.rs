@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use coordinator_free::Supply;
 use coordinator_free::Tuning;
 use essaim_jobs::Trust;
 use essaim_sim::event::Fault;
@@ -58,7 +57,7 @@ fn scenario(seed: u64, workers: usize, wan: bool, chunks_a_thread: u32, mean: f6
     let mut faults = vec![(Duration::ZERO, Fault::Heal)];
     faults.extend((0..=workers).map(|node| (Duration::ZERO, Fault::Join(node))));
     Scenario {
-        supply: Supply::Table,
+        is_open: false,
         kinds: Vec::new(),
         mild: true,
         chunks: chunks_a_thread * workers as u32,

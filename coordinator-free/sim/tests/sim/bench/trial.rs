@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use coordinator_free::Supply;
 use coordinator_free::Tuning;
 use essaim_jobs::Trust;
 
@@ -89,7 +88,7 @@ pub fn run(
         faults.into_iter().map(|(at, fault)| (Duration::from_secs_f64(at), fault)).collect();
     faults.sort_by_key(|(at, _)| *at);
     let scenario = Scenario {
-        supply: Supply::Table,
+        is_open: false,
         kinds: Vec::new(),
         mild: true,
         chunks,

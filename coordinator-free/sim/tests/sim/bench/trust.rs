@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use coordinator_free::Supply;
 use coordinator_free::{Reason, Tuning};
 use essaim_jobs::Trust;
 use essaim_sim::event::Fault;
@@ -169,7 +168,7 @@ fn scenario(seed: u64, case: &Case, (trust, copies): (Trust, u8)) -> (Scenario, 
     let ideal = costs.iter().sum::<f64>() / speed;
     let median = Duration::from_millis(if case.is_wide { 60 } else { 1 });
     let scenario = Scenario {
-        supply: Supply::Table,
+        is_open: false,
         kinds: Vec::new(),
         mild: false,
         chunks: costs.len() as u32,

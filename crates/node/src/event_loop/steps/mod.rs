@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coordinator_free::io::{Input, Notice, RunReport};
-use coordinator_free::placement::{Inputs, Placer, Seatings, StepId};
+use coordinator_free::io::{Input, Notice, RunReport, Whereabouts};
+use coordinator_free::seats::{Seating, Turn, take_turns};
 use essaim_jobs::logs::Pieces;
 use essaim_jobs::step::{NEAR_BYTES, Preview, STEPS_PER_JOB};
 use essaim_jobs::{
@@ -46,18 +46,27 @@ const CROWDED_IDLE: Duration = Duration::from_millis(200);
 /// Longest time that one sample of the cores' use stands for.
 const SAMPLED: Duration = Duration::from_secs(2);
 
+/// Chunk of an open job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct StepId {
+    pub(super) job: JobId,
+    pub(super) chunk: ChunkIndex,
+}
+
+/// States of the open jobs that have steps.
+type Seatings = BTreeMap<JobId, Seating>;
+
 /// Unfinished steps of this node's user.
 #[derive(Default)]
 pub(super) struct Steps {
-    placer: Placer,
     steps: BTreeMap<StepId, Step>,
     jobs: BTreeMap<JobId, OpenJob>,
     runs: Runs,
     /// Number of all steps so far.
     pushed: u64,
-    /// States of the jobs at the latest placement.
+    /// States of the jobs after their latest turns.
     seatings: Seatings,
-    /// True if a step may have become ready to be placed.
+    /// True if a step may have become ready to be handed out.
     is_changed: bool,
     /// Time of the latest call of [`Steps::tend`].
     tended: Duration,
@@ -76,6 +85,8 @@ struct Step {
     brought: Option<Bytes>,
     /// File with the output, which is final once the chunk is sealed.
     output: Option<OutputFile>,
+    /// True once the store serves its inputs.
+    has_served_inputs: bool,
     /// Input that was awaited, and that this node serves since it has arrived.
     lent: Option<BlobId>,
     /// Right of workers to ask about the step's files.
@@ -93,7 +104,6 @@ impl Steps {
     /// Appends a step to its job, unless that has closed, or is full.
     pub(super) fn push(&mut self, ctx: &mut Context, order: NewStep) {
         let now = ctx.node.now();
-        let inputs = inputs_of(ctx, &order);
         let Some(state) = ctx.jobs.get_mut(&order.job).filter(|state| state.author.is_some())
         else {
             return;
@@ -106,18 +116,23 @@ impl Steps {
         job.steps += 1;
         job.used = now;
         job.is_for_others = order.is_for_others;
+        let is_first = job.steps == 1;
         job.tally.count += 1;
         state.prefetch.entries.add_own(id.chunk, order.entry.clone());
-        if state.member.is_placed() {
-            self.placer.add(id, inputs, now);
-        } else {
-            // This node may begin the step at once. A placed one is served later, so that a long queue slows no lookup.
-            ctx.node.blobs.serve(served_as(id), Arc::clone(&order.inputs));
-            state.member.set_input_bytes(inputs.bytes);
+        if order.is_for_others {
+            state.member.leave_to_others();
+        }
+        if !state.has_trusted_steps {
+            state.member.set_input_bytes(order.blobs.iter().map(|blob| blob.len).sum());
         }
         let _ = order.news.try_send(StepNews::Appended(id.job, id.chunk.0));
         let served =
             order.run.map(|run| ctx.node.views.serve(run, id.job, Some(id.chunk), state.recourse));
+        if is_first {
+            // The job does not know yet what the others have taken.
+            ctx.input(id.job, Input::Turn(Turn::default()));
+        }
+        locate(ctx, id, &order);
         let step = Step {
             order,
             runs: 0,
@@ -125,6 +140,7 @@ impl Steps {
             cpu: Duration::ZERO,
             brought: None,
             output: None,
+            has_served_inputs: false,
             lent: None,
             served,
             is_dropped: false,
@@ -140,60 +156,61 @@ impl Steps {
 
     fn seatings(&self, ctx: &Context) -> Seatings {
         let used = self.jobs.iter().filter(|(_, job)| job.steps > 0);
-        let seating = |(id, job): (&JobId, &OpenJob)| {
-            let mut seating = ctx.jobs.get(id)?.member.seating();
-            seating.seats.entry(ctx.node.me).and_modify(|own| own.is_leaving = job.is_for_others);
-            Some((*id, seating))
-        };
-        used.filter_map(seating).collect()
+        used.filter_map(|(id, _)| Some((*id, ctx.jobs.get(id)?.member.seating()))).collect()
     }
 
-    /// Places the steps for which members have room, and follows the runs. Returns true if the jobs may have new actions.
+    /// Gives the jobs their turns to hand out steps, and follows the runs. Returns true if the jobs may have new actions.
     pub(super) fn advance(&mut self, ctx: &mut Context) -> bool {
-        let seatings = self.seatings(ctx);
+        let mut seatings = self.seatings(ctx);
         if !std::mem::take(&mut self.is_changed) && seatings == self.seatings {
             return false;
         }
-        let now = ctx.node.now();
-        let inputs = self.placer.place(&seatings, now);
-        let placer = &self.placer;
-        for (id, node, machine) in
-            self.runs.follow(&seatings, now, |id, node| placer.has_thread(id, node))
-        {
+        take_turns(&mut seatings, |job, turn| {
+            ctx.input(job, Input::Turn(turn));
+            ctx.jobs.get(&job).map(|state| state.member.seating()).unwrap_or_default()
+        });
+        for (id, node, machine) in self.runs.follow(&seatings, ctx.node.now()) {
             ctx.node.net.holdings().forget(node);
             if let Some(step) = self.steps.get_mut(&id) {
                 step.setback = Some(Diagnostic::new(format!("{machine} does not go on"), ""));
             }
         }
-        for (id, node) in self.runs.unknown(&seatings) {
-            self.begin(ctx, id, node);
-        }
-        for (job, input) in inputs {
-            if let Input::Place { chunk, node } = input {
-                let id = StepId { job, chunk };
-                self.begin(ctx, id, node);
-            }
-            ctx.input(job, input);
+        for (id, node, is_queued) in self.runs.unknown(&seatings) {
+            self.begin(ctx, id, node, is_queued);
         }
         self.seatings = seatings;
         true
     }
 
-    /// Notes that a node has got a step, unless that is known.
-    fn begin(&mut self, ctx: &Context, id: StepId, worker: NodeId) {
-        let Some(step) = self.steps.get_mut(&id) else { return };
-        if self.runs.get_mut(id, worker).is_some() {
+    /// Serves the inputs of steps that a node is ordered to run. Before, a long queue would slow each lookup.
+    pub(super) fn serve_inputs(
+        &mut self,
+        ctx: &Context,
+        job: JobId,
+        chunks: impl Iterator<Item = ChunkIndex>,
+    ) {
+        if !self.jobs.contains_key(&job) {
             return;
         }
-        let NewStep { name, blobs, inputs, news, .. } = &step.order;
-        ctx.node.blobs.serve(served_as(id), Arc::clone(inputs));
+        for id in chunks.map(|chunk| StepId { job, chunk }) {
+            if let Some(step) = self.steps.get_mut(&id)
+                && !std::mem::replace(&mut step.has_served_inputs, true)
+            {
+                ctx.node.blobs.serve(served_as(id), Arc::clone(&step.order.inputs));
+            }
+        }
+    }
+
+    /// Notes that a node has got a step.
+    fn begin(&mut self, ctx: &Context, id: StepId, worker: NodeId, is_queued: bool) {
+        let Some(step) = self.steps.get_mut(&id) else { return };
+        let NewStep { name, blobs, news, .. } = &step.order;
         let holdings = ctx.node.net.holdings();
         let lacking = blobs.iter().filter(|blob| {
             worker != ctx.node.me
                 && (blob.len < NEAR_BYTES || !holdings.of(&blob.id).contains(&worker))
         });
         let bytes_in = lacking.map(|blob| blob.len).sum();
-        let is_queued = !self.placer.has_thread(id, &worker);
         let _job = spans::job(id.job).entered();
         let _chunk = spans::chunk(Some(worker), id.chunk).entered();
         let reason = if is_queued { "it is next there" } else { "cores are free there" };
@@ -201,7 +218,7 @@ impl Steps {
         if let Some(reason) = step.setback.take() {
             debug!("a step runs again: {}", reason.message);
             // The user has seen nothing of a run that was to be checked.
-            if is_placed(ctx, &id.job) {
+            if has_trusted_steps(ctx, &id.job) {
                 let _ = news.try_send(StepNews::Again(reason));
             }
         }
@@ -222,13 +239,11 @@ impl Steps {
         if run.shown.started.is_none() && run.shown.ran.is_none() {
             run.take_turn(ctx.node.now());
             run.shown.started = Some(ctx.node.now().as_secs_f64());
-            self.is_changed = true;
-            self.placer.on_start(id, from);
             self.steps.get(&id).inspect(|step| _ = step.order.news.try_send(StepNews::Begun));
         }
         if let Some(step) = self.steps.get(&id)
             && !pieces.0.is_empty()
-            && is_placed(ctx, &id.job)
+            && has_trusted_steps(ctx, &id.job)
         {
             let can_run_here =
                 ctx.jobs.get(&id.job).is_some_and(|state| state.recourse.can_run_here);
@@ -242,7 +257,7 @@ impl Steps {
     pub(super) fn on_made(&mut self, ctx: &Context, from: NodeId, id: StepId, preview: Preview) {
         if let Some(step) = self.steps.get(&id)
             && self.runs.get_mut(id, from).is_some()
-            && is_placed(ctx, &id.job)
+            && has_trusted_steps(ctx, &id.job)
         {
             ctx.node.net.holdings().add(preview.output.id, from);
             let _ = step.order.news.try_send(StepNews::Made(preview));
@@ -259,14 +274,14 @@ impl Steps {
     }
 
     /// Lets any member have a step whose awaited input has arrived.
-    fn look_for_awaited(&mut self, ctx: &Context) {
+    fn look_for_awaited(&mut self, ctx: &mut Context) {
         for (id, step) in &mut self.steps {
             let Some((name, path)) = &step.order.awaited else { continue };
             let Ok(file) = File::open(path) else { continue };
             ctx.node.blobs.put_file(*name, file);
             step.lent = Some(name.id);
             step.order.awaited = None;
-            self.placer.set_inputs(*id, inputs_of(ctx, &step.order));
+            locate(ctx, *id, &step.order);
         }
     }
 
@@ -322,9 +337,11 @@ impl Steps {
             Ok(file) => {
                 if let Some(GoingRun { shown, .. }) = self.runs.get_mut(id, worker)
                     && shown.bytes_out >= NEAR_BYTES
+                    && let Some(state) = ctx.jobs.get_mut(&id.job)
                 {
                     let seconds = ctx.node.now().as_secs_f64() - shown.ran.unwrap_or_default();
-                    self.placer.measure(shown.bytes_out, Duration::from_secs_f64(seconds.max(0.0)));
+                    let time = Duration::from_secs_f64(seconds.max(0.0));
+                    state.member.measure_line(shown.bytes_out, time);
                 }
                 step.output = Some(file);
                 ctx.input(id.job, Input::Collected { chunk: id.chunk, worker, safe: true });
@@ -437,7 +454,6 @@ impl Steps {
         let Some(step) = self.steps.remove(&id) else { return };
         let now = ctx.node.now();
         self.runs.end_all(id, now, has_failed);
-        self.placer.remove(id);
         self.is_changed = true;
         ctx.input(id.job, Input::Withdraw(id.chunk));
         ctx.jobs.get(&id.job).inspect(|state| state.prefetch.entries.remove_own(id.chunk));
@@ -520,28 +536,32 @@ impl Steps {
     }
 }
 
-/// Returns what the placer needs to know about the files of a step.
-fn inputs_of(ctx: &Context, order: &NewStep) -> Inputs {
+/// Tells the job of a trusted step which nodes hold its inputs: this one, and those of the others that hold most.
+fn locate(ctx: &mut Context, id: StepId, order: &NewStep) {
+    let Some(state) = ctx.jobs.get(&id.job).filter(|state| state.has_trusted_steps) else { return };
     let holdings = ctx.node.net.holdings();
-    let mut held = BTreeMap::new();
-    for blob in order.blobs.iter().filter(|blob| blob.len >= NEAR_BYTES) {
-        for node in holdings.of(&blob.id) {
-            *held.entry(node).or_default() += blob.len;
-        }
-    }
     let bytes = order.blobs.iter().map(|blob| blob.len).sum();
-    held.insert(ctx.node.me, bytes);
-    let can_run_here = || ctx.jobs.get(&order.job).is_some_and(|state| state.recourse.can_run_here);
-    let only = match &order.awaited {
-        Some((name, _)) => Some(holdings.of(&name.id)),
-        None if order.stays_here && can_run_here() => Some(vec![ctx.node.me]),
-        None => None,
-    };
-    Inputs { bytes, held, only }
+    let mut held = BTreeMap::<NodeId, u64>::new();
+    let is_confined = order.awaited.is_some() || order.stays_here && state.recourse.can_run_here;
+    if let Some((name, _)) = &order.awaited {
+        held.extend(holdings.of(&name.id).into_iter().map(|node| (node, bytes)));
+    } else if is_confined {
+        held.insert(ctx.node.me, bytes);
+    } else {
+        for blob in order.blobs.iter().filter(|blob| blob.len >= NEAR_BYTES) {
+            for node in holdings.of(&blob.id) {
+                *held.entry(node).or_default() += blob.len;
+            }
+        }
+        let most = held.values().copied().max();
+        held.retain(|_, bytes| Some(*bytes) == most);
+        held.extend((bytes > 0).then_some((ctx.node.me, bytes)));
+    }
+    ctx.input(id.job, Input::Located(id.chunk, Whereabouts { held, is_confined }));
 }
 
-fn is_placed(ctx: &Context, job: &JobId) -> bool {
-    ctx.jobs.get(job).is_some_and(|state| state.member.is_placed())
+fn has_trusted_steps(ctx: &Context, job: &JobId) -> bool {
+    ctx.jobs.get(job).is_some_and(|state| state.has_trusted_steps)
 }
 
 /// Returns the name under which the store serves the inputs of a step.

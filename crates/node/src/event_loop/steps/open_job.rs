@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use coordinator_free::placement::Seating;
+use coordinator_free::seats::Seating;
 use essaim_jobs::NodeId;
 
 use crate::authoring::step::StepNews;
@@ -84,14 +84,9 @@ impl OpenJob {
         }
         self.told = now;
         let notices = state.author.iter().flat_map(|author| author.evidence.notices()).collect();
-        let is_refused =
-            is_refused(
-                ctx,
-                state,
-                &notices,
-                now - self.seated,
-                ctx.node.cpus > 0 && !self.is_for_others,
-            ) || self.is_for_others && are_hosts_lost && ctx.peers.connected().is_empty();
+        let may_run_here = ctx.node.cpus > 0 && !self.is_for_others;
+        let is_refused = is_refused(ctx, state, &notices, now - self.seated, may_run_here)
+            || !may_run_here && are_hosts_lost && ctx.peers.connected().is_empty();
         let labelled = |(node, notice)| (ctx.node.net.names().label(&node), notice);
         let reasons = notices.into_iter().map(labelled).collect();
         Some(StepNews::Waiting { reasons, is_first: true, is_refused })
@@ -115,8 +110,13 @@ fn is_refused(
         .into_iter()
         .filter(|member| member.alive && (member.node != ctx.node.me || may_run_here));
     let has_answered = |node: NodeId| notices.contains_key(&node);
-    !notices.is_empty()
-        && notices.values().all(refuses)
+    // The end of a pause of this node does not help steps that may not run here.
+    let matters = |(node, notice): &(&NodeId, &StandbyNotice)| {
+        **node != ctx.node.me || may_run_here || refuses(notice)
+    };
+    let mut reasons = notices.iter().filter(matters).map(|(_, notice)| notice).peekable();
+    reasons.peek().is_some()
+        && reasons.all(refuses)
         && members.map(|member| member.node).all(has_answered)
         && (waited >= ANSWERED || ctx.peers.connected().iter().copied().all(has_answered))
 }

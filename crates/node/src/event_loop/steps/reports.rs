@@ -2,12 +2,9 @@
 
 use std::time::Duration;
 
-use coordinator_free::placement::{Seatings, StepId};
-use essaim_jobs::{ChunkIndex, JobId, Manifest};
+use essaim_jobs::{ChunkIndex, JobId};
 
-use super::Steps;
-use super::open_job::OpenJob;
-use crate::authoring::job_handle::Progress;
+use super::{Seatings, StepId, Steps};
 use crate::authoring::step::StepNews;
 use crate::event_loop::context::Context;
 use crate::observing::diagnosis::{Cause, Finding};
@@ -43,15 +40,10 @@ impl Steps {
         }
     }
 
-    /// Returns the open jobs that have had steps, each with its progress.
-    pub(in crate::event_loop) fn progress(&self, ctx: &Context) -> Vec<(Manifest, Progress)> {
-        let describe = |(id, job): (&JobId, &OpenJob)| {
-            let state = ctx.jobs.get(id)?;
-            let progress = state.author.as_ref()?.progress(&state.member, ctx.peers.count());
-            let given_up = job.tally.failed.len() as u32;
-            Some((Manifest::clone(&state.manifest), Progress { given_up, ..progress }))
-        };
-        self.jobs.iter().filter(|(_, job)| job.tally.count > 0).filter_map(describe).collect()
+    /// Returns the number of a job's steps that have failed. Returns `None` if the job has had no step.
+    pub(in crate::event_loop) fn failures(&self, job: JobId) -> Option<u32> {
+        let tally = &self.jobs.get(&job)?.tally;
+        (tally.count > 0).then_some(tally.failed.len() as u32)
     }
 
     pub(super) fn tell_waiting(&mut self, ctx: &Context, seatings: &Seatings) {

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use coordinator_free::placement::{Seatings, StepId};
 use essaim_jobs::{JobId, NodeId};
 
+use super::{Seatings, StepId};
 use crate::observing::timeline::{Delay, StepRun, Timeline, TimelineRecorder};
 
 /// Runs that go on, and the record of those that have ended.
@@ -46,36 +46,38 @@ impl Runs {
         self.going.get_mut(&(id, worker))
     }
 
-    /// Returns the leases that have no run yet.
-    pub(super) fn unknown(&self, seatings: &Seatings) -> Vec<(StepId, NodeId)> {
+    /// Returns the leases that have no run yet, each with true if it waits for a thread.
+    pub(super) fn unknown(&self, seatings: &Seatings) -> Vec<(StepId, NodeId, bool)> {
         let mut unknown = Vec::new();
         for (job, seating) in seatings {
             for (node, seat) in &seating.seats {
-                let leases = seat.runs.iter().map(|chunk| (StepId { job: *job, chunk }, *node));
-                unknown.extend(leases.filter(|lease| !self.going.contains_key(lease)));
+                let ids = seat.runs.iter().map(|chunk| StepId { job: *job, chunk });
+                let new = ids.filter(|id| !self.going.contains_key(&(*id, *node)));
+                unknown.extend(new.map(|id| (id, *node, seat.queued.contains(id.chunk))));
             }
         }
         unknown
     }
 
-    /// Ends the runs that have lost their leases without a result. Returns those that had begun, each with its machine's label.
-    /// A run takes its turn once it `has_thread`.
+    /// Ends the runs that have lost their leases without a result. Returns those that are lost, each with its machine's label.
     pub(super) fn follow(
         &mut self,
         seatings: &Seatings,
         now: Duration,
-        has_thread: impl Fn(StepId, &NodeId) -> bool,
     ) -> Vec<(StepId, NodeId, String)> {
         let mut gone = Vec::new();
         for (&(id, node), run) in self.going.iter_mut().filter(|(_, run)| run.shown.ran.is_none()) {
             let Some(seating) = seatings.get(&id.job) else { continue };
-            if seating.seats.get(&node).is_some_and(|seat| seat.runs.contains(id.chunk)) {
-                if has_thread(id, &node) {
+            let seat = seating.seats.get(&node);
+            if let Some(seat) = seat.filter(|seat| seat.runs.contains(id.chunk)) {
+                if !seat.queued.contains(id.chunk) {
                     run.take_turn(now);
                 }
             } else if seating.answered.contains(id.chunk) && !run.is_queued {
                 run.finish(now);
             } else {
+                // The member may have given the step back.
+                run.is_queued |= seat.is_some() && run.shown.started.is_none();
                 gone.push((id, node));
             }
         }

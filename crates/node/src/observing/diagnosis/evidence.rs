@@ -40,6 +40,8 @@ pub struct Evidence {
     /// peer that has run a chunk.
     pub(super) last_seals: BTreeMap<NodeId, Instant>,
     disagreement: Option<(u32, Vec<NodeId>)>,
+    /// Reason why this node cannot run the job's program. It outlasts other reasons, such as a pause.
+    pub refusal: Option<StandbyNotice>,
     /// Error message if this node's disk is full.
     pub disk: Option<String>,
     /// Bottleneck of the job when it ended.
