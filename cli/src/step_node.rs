@@ -151,8 +151,6 @@ impl StepNode {
             self.options.with_native(are_native.then(|| self.machines.paths.terms_for(has_gpus)));
         let began = Instant::now();
         let mut pause = MIN_POLL;
-        // Home that a node for steps with other options is leaving.
-        let mut vacated = None;
         loop {
             for home in self.options.homes()? {
                 let Some(service) = Service::connect(&home).await else { continue };
@@ -162,10 +160,6 @@ impl StepNode {
                         && wanted.misfit(service.about(), machine, memory_bytes).is_none()
                 {
                     return Ok(service.with_cores(machine.cpus));
-                } else if label.is_some() && self.options.home.is_some() && service.give_way().await
-                {
-                    // A home that the user has named has room for one node.
-                    vacated = Some(home);
                 }
             }
             if self.started.as_mut().is_some_and(|(node, _)| !matches!(node.try_wait(), Ok(None)))
@@ -176,9 +170,7 @@ impl StepNode {
                     "essaim has not started for the step",
                     format!("its messages are in {}", self.path("log")?.display()),
                 ));
-            } else if self.started.is_none()
-                && vacated.iter().all(|home| Home::check_free(home).is_ok())
-            {
+            } else if self.started.is_none() {
                 crate::homes::check_versions(&self.options.homes()?).await?;
                 self.start()?;
             }

@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
+use std::time::Duration;
 
 use essaim_test_support::native::fails;
 use essaim_test_support::{Ran, cannot_run, in_shell, noise, process, run, script, spawn, until};
@@ -320,4 +321,21 @@ fn the_idle_node_of_a_step_leaves_a_named_home_to_any_command_and_a_busy_one_doe
     bench.wait_for_process("sleep\x00900.417\0");
     fails(&run(&mut bench.step(&["--detach"], "true"), b""), &["another essaim is running"]);
     assert_eq!(step.try_wait().unwrap(), None);
+}
+
+#[test]
+fn a_command_waits_for_the_idle_node_of_a_step_that_is_slow_to_leave_its_home() {
+    let bench = Bench::new();
+    bench.printed(&[], "true");
+    let [node] = bench.nodes()[..] else { panic!("there is not one node") };
+    process::signal(node, "STOP");
+    until("the node is silent", || process::has_stopped(node));
+    let counted = std::thread::scope(|scope| {
+        let command = scope.spawn(|| run(&mut bench.0.count("a", 1), b""));
+        // A busy machine can keep a process waiting for this long.
+        std::thread::sleep(Duration::from_secs(8));
+        process::signal(node, "CONT");
+        command.join().unwrap()
+    });
+    assert_eq!(text(counted).trim(), "0");
 }

@@ -24,6 +24,7 @@ use crate::remote::Hosts;
 use crate::report::{Error, labels};
 use crate::socket::{Connection, Server};
 use crate::status::NodeStatus;
+use crate::vacating::{Tenure, label_of};
 
 /// Timeout for connecting to the peers that work on a discarded job, and for its end afterwards.
 const PEERS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -182,10 +183,7 @@ impl Host {
                 reply(Ok((people, node.engagement().borrow().clone())))
             }
             Call::Traffic => reply(Ok(net.counters().read())),
-            Call::GiveWay => {
-                let has_jobs = lock(&self.jobs).values().any(|held| !held.cancel.is_closed());
-                reply(Ok(!has_jobs && self.finish_unless_reserved()))
-            }
+            Call::GiveWay => reply(Ok(self.give_way())),
             Call::StopJob(job) => reply(node.stop_job(job).await.map_err(Error::from)),
             Call::Hurry => {
                 self.stage.send_if_modified(|stage| {
@@ -462,6 +460,18 @@ impl Host {
 
     pub fn finish_unless_reserved(&self) -> bool {
         self.reservations.try_write().map(|_unreserved| self.finish()).is_ok()
+    }
+
+    /// Begins to leave if steps have started the node, and no client needs it.
+    fn give_way(&self) -> Tenure {
+        let has_jobs = lock(&self.jobs).values().any(|held| !held.cancel.is_closed());
+        if label_of(&self.about).is_none() {
+            Tenure::Lasting
+        } else if self.is_leaving() || !has_jobs && self.finish_unless_reserved() {
+            Tenure::Ending
+        } else {
+            Tenure::Needed
+        }
     }
 
     pub async fn finishing(&self) {

@@ -378,11 +378,6 @@ impl Service {
         self.host.as_ref().is_some_and(|host| host.finish_unless_reserved())
     }
 
-    /// Does the same to the node of another process.
-    pub async fn give_way(&self) -> bool {
-        self.ask(Call::GiveWay).await.unwrap_or(false)
-    }
-
     /// Gives a step to the node of another process. Returns `None` if that takes no steps any more.
     pub async fn step(&self, work: NewJob, order: StepOrder) -> Result<Option<RunningStep>, Error> {
         RunningStep::start(self.about.home.as_ref(), work, order, self.cores).await

@@ -142,7 +142,7 @@ pub enum Call {
     Invitation(Json<Value>),
     /// Ends a node that is leaving, without waiting for its chunks.
     Hurry,
-    /// Lets a node leave unless it is reserved. The reply is true if it does.
+    /// Asks for the home of the node, as [`vacate`](super::vacating::vacate) does.
     GiveWay,
     /// Leaves the job of another person with this name, or with these first digits.
     StopJob(String),
@@ -159,6 +159,7 @@ impl Call {
                 | Call::Home(_)
                 | Call::Logs(_)
                 | Call::Invitation(_)
+                | Call::GiveWay
         )
     }
 }

@@ -46,7 +46,7 @@ pub async fn answer(
     order: StepOrder,
     cores: u16,
 ) -> io::Result<()> {
-    let _reservation = host.reservations.read().await;
+    let reservation = host.reservations.read().await;
     if host.is_leaving() {
         return send(&mut client, &reply(Ok(false))).await;
     }
@@ -99,7 +99,10 @@ pub async fn answer(
     let (end, _draft) =
         end.map_or_else(|error| (Err(error), None), |(end, draft)| (Ok(end), Some(draft)));
     send(&mut client, &encode(&StepUpdate::Ended(end))).await?;
-    client.read_u8().await.map(drop)
+    let read = client.read_u8().await;
+    // The next command may need the home, and deleting the draft can take long.
+    drop(reservation);
+    read.map(drop)
 }
 
 /// Event that ends the wait of a client.

@@ -2,18 +2,20 @@
 //! way to any command that needs this very home: one that the user has named, or the one that has a job.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use essaim_store::{Home, HomeError};
-use tokio::time::sleep;
+use serde::{Deserialize, Serialize};
+use tokio::time::{sleep, timeout};
 
-use crate::{About, Service};
+use crate::messages::{Call, reply_of};
+use crate::{About, client, socket};
 
 /// Beginning of the word by which a node that a step has started describes itself.
 pub const LABEL: &str = "steps-";
-/// Time in which a node notices that its last step has ended, or frees its home after it has ceased to answer.
-const NOTICE: Duration = Duration::from_secs(2);
-/// Time in which a node ends after it has agreed to.
+/// Number of refusals within which a node notices that its last client has gone, however slowly it runs.
+const REFUSALS: u32 = 200;
+/// Time in which a node answers and ends.
 const LEAVE: Duration = Duration::from_secs(30);
 /// Interval between two looks at the home.
 const POLL: Duration = Duration::from_millis(10);
@@ -24,21 +26,37 @@ pub fn label_of(about: &About) -> Option<&String> {
     about.network.iter().flatten().find(|word| word.starts_with(LABEL))
 }
 
+/// Answer of a node to the request for its home.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Tenure {
+    /// No step has started the node.
+    Lasting,
+    /// A client needs the node, or has only just gone.
+    Needed,
+    Ending,
+}
+
 /// Ends the node in a home if steps have started it and none needs it, and waits until the home is free.
+///
+/// A node that gives no answer is starting or ending, or its machine is busy, so silence is no refusal.
 pub async fn vacate(home: &Path) {
-    let began = Instant::now();
-    let mut is_leaving = false;
-    while Home::check_free(home).is_err()
-        && began.elapsed() < if is_leaving { LEAVE } else { NOTICE }
-    {
-        if !is_leaving && let Some(node) = Service::connect(home).await {
-            if label_of(node.about()).is_none() {
-                return;
+    let wait = async {
+        let mut refusals = 0;
+        while refusals < REFUSALS && Home::check_free(home).is_err() {
+            match client::exchange(home, &Call::GiveWay).await {
+                Ok((reply, _)) => match reply_of(&reply) {
+                    Ok(Tenure::Ending) => {}
+                    Ok(Tenure::Needed) => refusals += 1,
+                    Ok(Tenure::Lasting) | Err(_) => return,
+                },
+                Err(error) if socket::refusal(&error).is_some() => return,
+                Err(_) => {}
             }
-            is_leaving = node.give_way().await;
+            sleep(POLL).await;
         }
-        sleep(POLL).await;
-    }
+    };
+    // The caller finds the home in use.
+    let _ = timeout(LEAVE, wait).await;
 }
 
 /// Opens a home as [`Home::open`] does, after an idle node for steps has left it. Blocks, also within a runtime.
