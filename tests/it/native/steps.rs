@@ -324,6 +324,18 @@ fn steps_are_listed_and_explained_also_after_their_node_has_ended() {
 }
 
 #[test]
+fn a_cancelled_step_is_not_listed_as_done() {
+    let pipeline = Pipeline::new(0);
+    pipeline.run(&[], "true").well();
+    let (mut step, _) = pipeline.start(&[], "echo begun; sleep 900");
+    assert!(process::signal(step.0.id(), "TERM"));
+    step.0.wait().unwrap();
+    until("the node has noticed", || pipeline.timeline()["ended"] == 2);
+    let jobs = pipeline.world.jobs(&pipeline.home());
+    assert_eq!([&jobs[0]["chunks"], &jobs[0]["sealed"]], [2, 1], "{jobs:?}");
+}
+
+#[test]
 fn checked_steps_share_one_job_and_each_runs_twice() {
     let mut pipeline = Pipeline::in_world(World::new("steps"), 0, &[]);
     let homes = ["one", "two"].map(|name| pipeline.world.dir.path().join(name));

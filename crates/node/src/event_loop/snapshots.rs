@@ -75,7 +75,7 @@ impl EventLoop {
         let is_own = state.author.is_some();
         let is_in_scope = match query.scope {
             JobScope::Running => !(is_own && state.is_open()),
-            JobScope::Own => is_own && (state.is_of_user() || self.steps.failures(job).is_some()),
+            JobScope::Own => is_own && (state.is_of_user() || self.steps.tally(job).is_some()),
         };
         if is_in_scope && query.matches(job) {
             return Some(job);
@@ -90,7 +90,11 @@ impl EventLoop {
     fn of_job(&self, state: &JobState, detail: Detail) -> JobSnapshot {
         let view = state.member.view();
         let mut job = self.status.of_job(state, &view);
-        job.failed = self.steps.failures(job.job).unwrap_or(job.failed);
+        if let Some(tally) = self.steps.tally(job.job) {
+            job.failed = tally.failed.len() as u32;
+            // The core seals a cancelled step, so that nobody runs it.
+            job.sealed = job.sealed.saturating_sub(tally.cancelled.len() as u32);
+        }
         let jobs = self.ctx.jobs.len();
         let (members, cells) = match detail {
             Detail::Counts | Detail::Findings(_) => return job,

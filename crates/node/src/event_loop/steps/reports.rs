@@ -8,7 +8,7 @@ use super::{Seatings, StepId, Steps};
 use crate::authoring::step::StepNews;
 use crate::event_loop::context::Context;
 use crate::observing::diagnosis::{Cause, Finding};
-use crate::observing::outcome::JobOutcome;
+use crate::observing::outcome::{JobOutcome, StepsTally};
 use crate::observing::timeline::{Delay, Timeline};
 
 impl Steps {
@@ -40,10 +40,9 @@ impl Steps {
         }
     }
 
-    /// Returns the number of a job's steps that have failed. Returns `None` if the job has had no step.
-    pub(in crate::event_loop) fn failures(&self, job: JobId) -> Option<u32> {
-        let tally = &self.jobs.get(&job)?.tally;
-        (tally.count > 0).then_some(tally.failed.len() as u32)
+    /// Returns what has become of a job's steps so far. Returns `None` if the job has had no step.
+    pub(in crate::event_loop) fn tally(&self, job: JobId) -> Option<&StepsTally> {
+        Some(&self.jobs.get(&job)?.tally).filter(|tally| tally.count > 0)
     }
 
     pub(super) fn tell_waiting(&mut self, ctx: &Context, seatings: &Seatings) {
