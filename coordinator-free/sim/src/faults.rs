@@ -246,7 +246,7 @@ impl World {
         );
         hints.into_iter().for_each(|(holder, chunks)| member.add_holder(holder, chunks));
         // A member that is gone may return at any time.
-        member.expect_member(self.scenario.has_trusted_steps());
+        member.expect_member(self.scenario.is_open && !self.scenario.is_checked());
         node.ended = None;
         node.leaving = false;
         self.checks.begins(number);

@@ -15,6 +15,9 @@ use crate::message::Load;
 
 /// Least running time of a share, unless that is more than the member's part of the queue. It limits the rate of requests.
 const LEAST: Duration = Duration::from_millis(200);
+/// Least running time of a share in any case. The member's part rests on the speeds of all others, and one that has reported a
+/// single short chunk seems to leave nothing.
+const SHORTEST: Duration = Duration::from_millis(40);
 /// Maximum size of a share, as a divisor of the chunks that the member has had before. A share
 /// thus takes about this part of the job's time so far, however slow the member's line is.
 const GROWTH: u64 = 6;
@@ -38,7 +41,8 @@ pub(crate) fn from_front(ctx: &Context, own: &Chunks, thief: NodeId, load: &Load
     let rate = |load: &Load| rate(load, known.unwrap_or(UNKNOWN_MICROS));
     let peers = ctx.peers.values().filter(|peer| peer.holds()).map(|peer| rate(&peer.load));
     let part = f64::from(mine.queued) * rate(load) / (ROUNDS * (rate(&mine) + peers.sum::<f64>()));
-    let least = (rate(load) * LEAST.as_secs_f64()).min(ROUNDS * part).ceil() as u64;
+    let lasting = |time: Duration| rate(load) * time.as_secs_f64();
+    let least = lasting(LEAST).min(ROUNDS * part).max(lasting(SHORTEST)).ceil() as u64;
     let most =
         (peer.requests.granted / GROWTH).min(part as u64).max(least).max(load.threads.into());
     // Chunks from the front hold up the output if their inputs or outputs take long to travel.

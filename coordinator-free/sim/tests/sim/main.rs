@@ -47,7 +47,11 @@ const FEW: &str = "100";
 /// member. Few other worlds have such chunks.
 const FAILING: &str = "100";
 /// Seeds of rare worlds that belong to the long test.
-const RARE: [&str; 30] = [
+const RARE: [&str; 32] = [
+    // All members are lost after a step has failed at one of them.
+    "511170744005",
+    // The first chunk of a member is a hundred times shorter than most.
+    "511170743424",
     // The author restarts between a question for the fellows and its answer.
     "64879181660",
     // A member drops the record of a fellow that returns before the author misses it.
