@@ -160,6 +160,32 @@ def test_a_new_process_does_not_begin_the_outputs_anew(hosts, unnamed, tmp_path,
     assert printed(place) == printed("fork")
 
 
+FEEDING = """
+    import pathlib, subprocess
+    seen = []
+    for text in ["a", "b"]:
+        pathlib.Path("input").write_text(text)
+        seen.append(subprocess.check_output(["cat", "input"], text=True))
+    def get(): return seen
+"""
+
+
+@pytest.mark.parametrize(
+    ("top", "expected"),
+    [(FEEDING, "['a', 'b']\n"), ("from helper import get", "the import of helper writes ")],
+    ids=["script", "module"],
+)
+def test_a_repeated_import_that_feeds_a_program_gives_no_wrong_value(unnamed, tmp_path, top, expected):
+    text = """
+        if __name__ == "__main__":
+            with Pool() as pool:
+                call = pool.submit(get)
+                print(call.exception() or call.result())
+    """
+    write(tmp_path, {"helper.py": textwrap.dedent(FEEDING)})
+    assert expected in printed_by(textwrap.dedent(top) + textwrap.dedent(text), "here", tmp_path)
+
+
 def test_a_call_can_use_a_global_progress_bar(unnamed, tmp_path):
     text = """
         import tqdm

@@ -9,7 +9,7 @@ import linecache
 import os
 import sys
 import types
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from .. import imports
@@ -73,11 +73,6 @@ class _ByFile:
         return importlib.util.spec_from_file_location(name, known[0]) if known else None
 
 
-def _import_again(module: Any, execute: Callable[[], None]) -> None:
-    with repetition.of_source(module.__spec__.origin):
-        execute()
-
-
 def install() -> None:
     """Lets the user's modules have the text that the host has imported, whatever their files contain by now."""
     loader: Any = importlib.machinery.SourceFileLoader
@@ -91,7 +86,7 @@ def install() -> None:
 
     loader.get_code = get_code
     sys.meta_path.append(_ByFile())
-    imports.Hook(lambda name: name in _State.program.modules, _import_again)
+    imports.Hook(lambda name: name in _State.program.modules, repetition.import_again)
     # The bytecode would travel home, and two batches could write it at once.
     sys.dont_write_bytecode |= IS_ELSEWHERE
 

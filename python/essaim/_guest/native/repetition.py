@@ -42,6 +42,9 @@ class _Repetition:
         # Files that get the bytes in place of some paths, and the objects that the code has opened to write there.
         self._stand_ins: dict[str, IO[bytes]] = {}
         self._writers: list[tuple[IO[Any], str]] = []
+        self._read_back: set[str] = set()
+        # Paths that the code seems to have written for another reader than Python, which has got other bytes.
+        self.misread: list[str] = []
 
     def open(self, real: Callable[..., Any], file: object, mode: str = "r", *args: Any, **options: Any) -> Any:
         path = _absolute(file)
@@ -55,7 +58,7 @@ class _Repetition:
         is_deleted = _is_within(path, self._spared) and path not in self._stand_ins
         if "w" in mode or "r" not in mode and is_deleted:
             if path in self._stand_ins:
-                self._stand_ins[path].close()
+                self._discard(path)
             self._stand_ins[path] = unnamed_file()
         if path not in self._stand_ins or mode.startswith("r") and "+" in mode:
             return real(file, mode, *args, **options)
@@ -64,7 +67,18 @@ class _Repetition:
         opened = real(file, mode, *args, **options | {"opener": lambda *_: os.dup(self._stand_ins[path].fileno())})
         if "r" not in mode:
             self._writers.append((opened, path))
+        else:
+            self._read_back.add(path)
         return opened
+
+    def _discard(self, path: str) -> None:
+        """Drops the bytes that the code has written to a path, which it now begins anew."""
+        is_finished = all(opened.closed for opened, its_path in self._writers if its_path == path)
+        with self._stand_ins[path] as stand_in, io.FileIO(path) as real:
+            stand_in.seek(0)
+            if is_finished and path not in self._read_back and real.read(len(written := stand_in.read())) != written:
+                self.misread.append(path)
+        self._read_back.discard(path)
 
     def delete(self, real: Callable[..., Any], path: object, *args: Any, **options: Any) -> None:
         # A library deletes its own locks and temporary files.
@@ -111,11 +125,11 @@ def _diverted(real: Callable[..., Any], method: Callable[..., Any], repetition: 
 
 
 @contextlib.contextmanager
-def of_source(file: str) -> Iterator[None]:
+def of_source(file: str) -> Iterator[_Repetition]:
     """Spares the files that exist, while the code of a source file runs that has already run on the host."""
     if _State.repetition:
         _State.repetition.sources.add(file)
-        yield
+        yield _State.repetition
         return
     repetition = _State.repetition = _Repetition()
     repetition.sources.add(file)
@@ -132,7 +146,7 @@ def of_source(file: str) -> Iterator[None]:
         setattr(module, name, function := _diverted(getattr(module, name), method, repetition))
         diverted.append((module, name, function))
     try:
-        yield
+        yield repetition
     finally:
         for module, name, function in diverted:
             # The code may have put a function of its own there.
@@ -140,3 +154,16 @@ def of_source(file: str) -> Iterator[None]:
                 setattr(module, name, function.__wrapped__)
         _State.repetition = None
         repetition.end()
+
+
+def import_again(module: Any, execute: Callable[[], None]) -> None:
+    """Runs the code of a module. Unlike the variables of a script, those that it sets are not replaced by the host's."""
+    with of_source(module.__spec__.origin) as repetition:
+        earlier = len(repetition.misread)
+        execute()
+        if len(repetition.misread) > earlier:
+            raise RuntimeError(
+                f"the import of {module.__name__} writes {repetition.misread[earlier]} several times, as if for another program,"
+                " and a process of the pool cannot repeat that\n"
+                "  hint: write a file of `tempfile` instead, or move that code into a function"
+            )
