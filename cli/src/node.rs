@@ -19,7 +19,7 @@ use essaim_service::{Service, Storage};
 use essaim_store::{Home, JobFiles, SavedJob, is_full};
 use essaim_worker::native::Terms as NativeTerms;
 
-pub use self::running::Misfit;
+pub use self::running::{Misfit, first_given};
 use crate::console::Console;
 use crate::fail::{Fail, cannot, with_hint};
 use crate::interrupts::Interrupts;

@@ -48,6 +48,11 @@ impl Misfit {
     }
 }
 
+/// Returns the first of some options that the user has given.
+pub fn first_given(options: &[(&'static str, bool)]) -> Option<&'static str> {
+    options.iter().find_map(|(option, is_given)| is_given.then_some(*option))
+}
+
 impl NodeOptions {
     /// Describes how the node finds and serves peers. A command can use a running node that has all
     /// of its words: that node may know more peers and addresses, but has no other limits. A word that stands for an

@@ -66,12 +66,11 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
     let settings = settings(&options.swarm_with(&hosts))?;
     let listener = Listener::bind_if_wanted(&serve.http).await?;
     let is_alone = options.native.is_some() && hosts.is_empty() && !options.swarm.is_private();
-    let needs = [
+    let needs = node::first_given(&[
         ("ssh", !hosts.is_empty()),
         ("--http", listener.is_some()),
         ("--invite", serve.invite.terms().is_some()),
-    ];
-    let needs = needs.into_iter().find_map(|(option, is_given)| is_given.then_some(option));
+    ]);
     let (service, options) = match options.running_for_jobs(console, machine, 0, needs).await {
         Some(service) => (service, options.clone()),
         None if needs.is_none() && options.is_offline() && machine.cpus == 0 => {

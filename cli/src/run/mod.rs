@@ -71,14 +71,13 @@ pub async fn run(
     }
     let earlier = earlier::home(options, &command);
     // A detached job must survive this machine, and the copies of a chunk need several nodes.
-    let needs = [
+    let needs = node::first_given(&[
         ("-S", !hosts.is_empty()),
         ("--detach", detach),
         ("--copies", copies > 1),
         ("--http", on_start.is_some()),
         ("--repeat", is_repeated),
-    ];
-    let needs = needs.into_iter().find_map(|(option, is_given)| is_given.then_some(option));
+    ]);
     let mut running = match earlier {
         None => options.running_for_jobs(console, machine, limits.memory_bytes, needs).await,
         Some(_) => None,

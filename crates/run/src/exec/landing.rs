@@ -4,11 +4,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
-use essaim_jobs::bounds::cut;
 use essaim_jobs::{Diagnostic, printable_line};
 use essaim_node::{ChunkLabels, Segment};
 use essaim_service::report::format::count;
-use essaim_service::report::{Error, Reporter};
+use essaim_service::report::{Error, FailedCommands, Reporter};
 use essaim_store::SealedOutput;
 use serde::{Deserialize, Serialize};
 
@@ -21,9 +20,6 @@ use crate::output::{Contents, JobLog, Loose, OutputError, Reader};
 
 /// Highest exit status for the failed steps of a series, as in GNU parallel.
 const MOST_FAILED: u64 = 101;
-/// Maximum number of the failed commands that the error of a series names, and the maximum length of each, in bytes.
-const NAMED: usize = 3;
-const NAMED_BYTES: usize = 200;
 
 /// Places of the files of a step.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -118,8 +114,8 @@ impl Landing {
         failure: Arc<OnceLock<Error>>,
     ) -> Reader {
         Box::new(move |segments, _| {
-            let mut statuses = Vec::new();
-            let mut named = Vec::new();
+            let mut first_status = None;
+            let mut failed = FailedCommands::default();
             let open_log = |path| JobLog::open(path, options.appends_log, Some(0), &reporter);
             let mut log = options.job_log.as_deref().map(open_log).transpose()?;
             for segment in segments {
@@ -154,39 +150,36 @@ impl Landing {
                         }
                     }
                     if let Some(trace) =
-                        trace.as_ref().filter(|_| status != 0 && statuses.is_empty())
+                        trace.as_ref().filter(|_| status != 0 && first_status.is_none())
                     {
                         let sent = &manifest.description.env;
                         secrets::report_variables(&home, trace.id(), sent, &reporter);
                     }
                     add_to_log(status)?;
-                    statuses.extend((status != 0).then_some(status));
-                    if status != 0 && self.is_series && named.len() < NAMED {
+                    if status != 0 {
+                        first_status.get_or_insert(status);
                         let script = printable_line(&labels.script(chunk).unwrap_or_default());
-                        named.push(format!("`{}` (status {status})", cut(script, NAMED_BYTES)));
+                        let name = FailedCommands::quoted(script);
+                        failed.add(failed.count(), &name, &format!("status {status}"));
                     }
                 }
             }
-            if let Some(error) = self.failure(&statuses, &named) {
-                failure.get_or_init(|| error);
+            if let Some(first_status) = first_status {
+                failure.get_or_init(|| self.failure(first_status, &failed));
             }
             Ok(())
         })
     }
 
-    /// Returns the error for the exit statuses of the commands that have failed, if any has. The first ones are `named`.
-    fn failure(&self, statuses: &[u8], named: &[String]) -> Option<Error> {
-        let first = *statuses.first()?;
+    /// Returns the error for the commands that have failed.
+    fn failure(&self, first_status: u8, failed: &FailedCommands) -> Error {
         let hint = "read what it has printed above";
-        Some(if self.is_series {
-            let failed = statuses.len() as u64;
-            let more = if named.len() < statuses.len() { ", and more" } else { "" };
-            let message =
-                format!("{} failed: {}{more}", count(failed, "command"), named.join(", "));
-            Error::new(message, hint).with_status(failed.min(MOST_FAILED) as u8)
+        if self.is_series {
+            let message = format!("{} failed: {failed}", count(failed.count(), "command"));
+            Error::new(message, hint).with_status(failed.count().min(MOST_FAILED) as u8)
         } else {
-            let message = format!("the command has ended with exit status {first}");
-            self.error(Error::new(message, hint)).with_status(first)
-        })
+            let message = format!("the command has ended with exit status {first_status}");
+            self.error(Error::new(message, hint)).with_status(first_status)
+        }
     }
 }

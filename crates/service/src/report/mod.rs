@@ -2,6 +2,7 @@
 //! such as the command or the HTTP API, passes them on.
 
 mod error;
+mod failed;
 pub mod format;
 pub mod labels;
 
@@ -13,6 +14,7 @@ use essaim_jobs::Diagnostic;
 use serde_json::{Value, json};
 
 pub use error::{Error, ErrorKind};
+pub use failed::FailedCommands;
 
 /// Something that has happened to a job.
 #[derive(Clone, Debug)]
