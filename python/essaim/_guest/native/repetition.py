@@ -163,7 +163,7 @@ def import_again(module: Any, execute: Callable[[], None]) -> None:
         execute()
         if len(repetition.misread) > earlier:
             raise RuntimeError(
-                f"the import of {module.__name__} writes {repetition.misread[earlier]} several times, as if for another program,"
-                " and a process of the pool cannot repeat that\n"
+                f"the import of {module.__name__} writes {repetition.misread[earlier]} several times,"
+                " as if for another program, and a process of the pool cannot repeat that\n"
                 "  hint: write a file of `tempfile` instead, or move that code into a function"
             )
