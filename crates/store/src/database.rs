@@ -7,6 +7,7 @@
 use std::collections::HashSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use essaim_base::private_files;
@@ -22,6 +23,7 @@ use super::StoreError;
 use super::backup::Backup;
 use super::database_file::{self, DatabaseFile};
 use super::layout::{VERSION, unless_missing};
+use super::lock::{Lock, Locked};
 use super::rows::{Batch, BatchDigest, CacheKey, CachedJob, JobRow};
 
 /// Maximum length of one database row, in bytes. The longest rows contain a manifest and the paths
@@ -82,6 +84,8 @@ pub struct Store {
     file: DatabaseFile,
     /// Folder of the home, if this is only a copy of its database, because its disk is full.
     full_home: Option<PathBuf>,
+    /// Lock of the home. It is released after the file has been closed, which can take long, so a free home can be opened.
+    _lock: Option<Arc<Locked>>,
 }
 
 impl Store {
@@ -125,12 +129,17 @@ impl Store {
     }
 
     pub(super) fn of_any_version(database: Database) -> Store {
-        Store { file: DatabaseFile::new(database), full_home: None }
+        Store { file: DatabaseFile::new(database), full_home: None, _lock: None }
     }
 
     /// Lets all changes fail, as on the full disk of the home folder `home`.
     pub(super) fn on_full_disk(self, home: &Path) -> Store {
         Store { full_home: Some(home.to_owned()), ..self }
+    }
+
+    /// Keeps a home locked for as long as this database is open.
+    pub(super) fn under(self, lock: &Lock) -> Store {
+        Store { _lock: Some(lock.share()), ..self }
     }
 
     /// True if the database is the one on the disk, and no copy in memory that refuses changes.

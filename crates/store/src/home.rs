@@ -176,7 +176,7 @@ impl Home {
         let jobs = dir.join(JOBS);
         private_files::folder(&jobs).map_err(|source| HomeError::Io { path: jobs, source })?;
         let store = migration::open_converted(dir, disk, open_store);
-        let store = Arc::new(store.map_err(|source| database_error(dir, source))?);
+        let store = Arc::new(store.map_err(|source| database_error(dir, source))?.under(&lock));
         // A server that was killed has left its address.
         super::HttpFiles::of(dir).withdraw();
         Ok(Home { dir: dir.to_owned(), store, refused: None, lock: lock.into() })
@@ -426,7 +426,7 @@ fn open_store(dir: &Path) -> Result<Store, StoreError> {
 
 /// Returns the error for a home whose database cannot be used.
 fn database_error(dir: &Path, source: StoreError) -> HomeError {
-    // A node that ends can release the home before its last task closes the database.
+    // The system closes the files of a killed node in any order.
     if source.is_of_other_process() {
         return HomeError::InUse(dir.to_owned());
     }

@@ -8,6 +8,7 @@
 use std::fs::{File, TryLockError};
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -32,7 +33,7 @@ pub(super) enum Holder {
 #[derive(Debug)]
 pub(super) struct Lock {
     // The home must be free before the next process gets its turn.
-    _home: Locked,
+    home: Arc<Locked>,
     _turn: Option<Locked>,
 }
 
@@ -48,16 +49,21 @@ impl Lock {
             }
         };
         let home = Locked::new(&dir.join(LOCK), true)?;
-        Ok(home.map(|_home| Lock {
-            _home,
+        Ok(home.map(|home| Lock {
+            home: Arc::new(home),
             _turn: if holder == Holder::Visitor { turn } else { None },
         }))
+    }
+
+    /// Returns a value that keeps the home in use after this lock is dropped, but lets others have their turns.
+    pub(super) fn share(&self) -> Arc<Locked> {
+        Arc::clone(&self.home)
     }
 }
 
 /// File with an exclusive lock.
 #[derive(Debug)]
-struct Locked(File);
+pub(super) struct Locked(File);
 
 impl Locked {
     /// Locks a file, or returns none if it is locked already. With `creates`, the file may be missing.
@@ -86,7 +92,7 @@ mod tests {
     fn a_closed_home_is_free_while_a_new_process_has_a_copy_of_its_lock() {
         let dir = tempfile::tempdir().unwrap();
         let lock = Lock::take(dir.path(), Holder::Node).unwrap().unwrap();
-        let _copy = lock._home.0.try_clone().unwrap();
+        let _copy = lock.home.0.try_clone().unwrap();
         drop(lock);
         assert!(Lock::take(dir.path(), Holder::Node).unwrap().is_some());
     }

@@ -240,6 +240,18 @@ fn outputs_are_read_in_the_order_of_sealing_and_failures_stay_failures() {
 }
 
 #[test]
+fn a_home_is_not_free_while_a_last_task_has_its_database() {
+    for open in [Home::open, Home::visit] {
+        let dir = tempfile::tempdir().unwrap();
+        let store = std::sync::Arc::clone(open(dir.path()).unwrap().store());
+        assert!(matches!(Home::check_free(dir.path()), Err(HomeError::InUse(_))));
+        drop(store);
+        Home::check_free(dir.path()).unwrap();
+        Home::open(dir.path()).unwrap();
+    }
+}
+
+#[test]
 fn a_home_is_locked_by_one_node_and_keeps_its_keys() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("home");
