@@ -172,6 +172,38 @@ fn a_snapshot_knows_which_translations_are_missing() {
 }
 
 #[test]
+fn a_library_brings_the_plug_ins_in_the_folder_with_its_name() {
+    let bench = Bench::new(&["a"]);
+    let outside = bench.lab.path("outside");
+    fs::create_dir_all(outside.join("bee")).unwrap();
+    let plug_in = outside.join("bee/honey.so");
+    let sources = [
+        ("wax.c", "int wax() { return 42; }".to_owned()),
+        ("honey.c", "int wax(); int honey() { return wax(); }".to_owned()),
+        (
+            "bee.c",
+            format!(
+                "#include <dlfcn.h>\nint bee() {{ return ((int (*)()) dlsym(dlopen({plug_in:?}, RTLD_NOW), \"honey\"))(); }}"
+            ),
+        ),
+        (
+            "main.c",
+            "#include <stdio.h>\nint bee(); int main() { printf(\"%d\", bee()); }".to_owned(),
+        ),
+    ];
+    for (name, source) in sources {
+        fs::write(outside.join(name), source).unwrap();
+    }
+    bench.by_hand(&format!(
+        "project=$PWD; cd {}; link=\"-L. -Wl,-rpath,$PWD\"
+        cc -shared -fPIC wax.c -o libwax.so; cc -shared -fPIC honey.c $link -lwax -o bee/honey.so
+        cc -shared -fPIC bee.c -ldl -o libbee.so; cc main.c $link -lbee -o $project/hive",
+        outside.display()
+    ));
+    assert_eq!(text(bench.collect(&bench.leave(&[":::", "./hive"]))), "42");
+}
+
+#[test]
 fn a_file_of_with_is_sent_and_hides_no_command() {
     let bench = Bench::new(&["a"]);
     let settings = bench.lab.path("settings");

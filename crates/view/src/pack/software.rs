@@ -486,11 +486,14 @@ impl Search<'_> {
             }
             self.take_libraries();
             let libraries = std::mem::take(&mut self.libraries);
-            for name in libraries.iter().filter_map(|file| name_of_library(file)) {
+            for library in &libraries {
+                let Some(name) = name_of_library(library) else { continue };
+                // These have its settings and its plug-ins, whose packages it does not depend on.
                 self.take_whole(&Path::new("/etc").join(name));
+                self.take_whole(&library.with_file_name(name));
             }
             listed = libraries.iter().flat_map(|file| packages.take_owner(file, false)).collect();
-            if listed.is_empty() {
+            if listed.is_empty() && self.unread.is_empty() {
                 break;
             }
         }
