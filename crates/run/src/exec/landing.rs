@@ -158,8 +158,11 @@ impl Landing {
                     add_to_log(status)?;
                     if status != 0 {
                         first_status.get_or_insert(status);
-                        let script = printable_line(&labels.script(chunk).unwrap_or_default());
-                        let name = FailedCommands::quoted(script);
+                        // Each script is read from the disk.
+                        let is_named = self.is_series && !failed.has_more();
+                        let script = is_named.then(|| labels.script(chunk)).flatten();
+                        let name =
+                            FailedCommands::quoted(printable_line(&script.unwrap_or_default()));
                         failed.add(failed.count(), &name, &format!("status {status}"));
                     }
                 }
