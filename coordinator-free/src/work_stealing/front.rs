@@ -15,8 +15,8 @@ use crate::message::Load;
 
 /// Least running time of a share, unless that is more than the member's part of the queue. It limits the rate of requests.
 const LEAST: Duration = Duration::from_millis(200);
-/// Least running time of a share in any case. The member's part rests on the speeds of all others, and one that has reported a
-/// single short chunk seems to leave nothing.
+/// Least running time of a share, however small the member's part seems. That part rests on the speeds of all others, and one
+/// that has reported a single short chunk seems to leave nothing.
 const SHORTEST: Duration = Duration::from_millis(40);
 /// Maximum size of a share, as a divisor of the chunks that the member has had before. A share
 /// thus takes about this part of the job's time so far, however slow the member's line is.
