@@ -1,25 +1,22 @@
 //! Access to a home folder, in which another process may be running a node.
 
 use std::collections::HashSet;
-use std::io;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use essaim_jobs::NodeId;
 use essaim_node::JobQuery;
 use essaim_service::control;
-use essaim_store::{Home, HomeError};
+use essaim_service::waiting::settle;
+use essaim_store::HomeError;
 use futures::future::join_all;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::fail::{Fail, with_hint};
 
-/// Maximum time for which a node has its home without answering. It may first ask its peers.
-const START: Duration = Duration::from_secs(15);
-/// Time after which a node that has accepted a request counts as stopped.
+/// Time within which a node must say who it is.
 const ANSWER: Duration = Duration::from_secs(2);
-/// Interval between two looks at a node that starts or ends.
-const POLL: Duration = Duration::from_millis(10);
 /// Maximum number of attempts to reach a home. A node may start or end during each of them.
 const ATTEMPTS: usize = 8;
 
@@ -51,6 +48,7 @@ pub async fn reach<H, T>(
         }
         match ask().await {
             Ok(Some(answer)) => return Ok(Reached::Node(answer)),
+            Err(error) if error.kind() == ErrorKind::TimedOut => return Ok(Reached::Busy),
             other => failure = other.err(),
         }
         if !settle(dir).await {
@@ -60,39 +58,12 @@ pub async fn reach<H, T>(
     failure.map_or(Ok(Reached::Busy), |error| Err(no_answer(dir, &error)))
 }
 
-/// Waits until a home is free, or its node answers. Returns false if neither happens in time, or if
-/// the node has another version.
-pub async fn settle(dir: &Path) -> bool {
-    let settled = async {
-        while Home::check_free(dir).is_err() {
-            match timeout(ANSWER, control::snapshot(dir, JobQuery::default())).await {
-                Ok(Ok(Some(_))) => break,
-                Ok(Err(error)) if control::refusal(&error).is_some() => return false,
-                Ok(_) => sleep(POLL).await,
-                Err(_) => return false,
-            }
-        }
-        true
-    };
-    timeout(START, settled).await.unwrap_or(false)
-}
-
 /// Checks that no node of another version runs in some homes.
 ///
 /// # Errors
 /// Returns an error that names both versions, and the remedy.
 pub async fn check_versions(homes: &[PathBuf]) -> Result<(), Fail> {
     join_all(homes.iter().map(|home| control::check_version(home))).await.into_iter().collect()
-}
-
-/// Waits a while for the end of the node in a home. Returns true if the home is free.
-pub async fn wait_until_free(dir: &Path) -> bool {
-    let freed = async {
-        while Home::check_free(dir).is_err() {
-            sleep(POLL).await;
-        }
-    };
-    timeout(START, freed).await.is_ok()
 }
 
 /// Returns the nodes that run in some homes. These are no peers of their user.
@@ -112,6 +83,8 @@ pub fn no_answer(home: &Path, error: &io::Error) -> Fail {
     if let Some(refusal) = control::refusal(error) {
         return refusal;
     }
-    let message = format!("essaim in {} does not answer: {error}", home.display());
-    Fail::new(message, "check whether that essaim is stopped (Ctrl-Z)")
+    let cause =
+        if error.kind() == ErrorKind::TimedOut { String::new() } else { format!(": {error}") };
+    let message = format!("essaim in {} does not answer{cause}", home.display());
+    Fail::new(message, "if it is stopped (Ctrl-Z), let it go on with `fg`")
 }

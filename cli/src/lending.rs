@@ -1,6 +1,7 @@
 //! `essaim status`, `pause`, `resume` and `stop`: commands that control the nodes on this
 //! machine.
 
+use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
@@ -10,12 +11,13 @@ use essaim_node::{
 };
 use essaim_service::Service;
 use essaim_service::control::{self, JobLending, LendingRequest, NodeStatus};
+use essaim_service::waiting::{settle, until_free};
 use serde_json::json;
 
 use super::console::{Console, print_text};
 use super::fail::Fail;
 use super::format::{coarse_duration, count, running_time, size};
-use super::homes::{no_answer, settle, wait_until_free};
+use super::homes::no_answer;
 use super::node::NodeOptions;
 use super::peer_label::label_of;
 use super::{invite, join_messages, reachability};
@@ -39,7 +41,9 @@ pub async fn send(
         let ask = async || control::lending(&home, request).await;
         let mut status = ask().await;
         // The node may have ended during the request.
-        if status.is_err() && settle(&home).await {
+        if status.as_ref().is_err_and(|error| error.kind() != ErrorKind::TimedOut)
+            && settle(&home).await
+        {
             status = ask().await;
         }
         let Some(status) = status.map_err(|error| no_answer(&home, &error))? else { continue };
@@ -132,7 +136,7 @@ pub async fn stop(console: Console, options: &NodeOptions, now: bool) -> Result<
 
 /// Waits for the end of a node of another version, because all other commands are refused until then.
 async fn wait_for_other_version(home: &Path) -> Result<(), Fail> {
-    if wait_until_free(home).await {
+    if until_free(home).await {
         return Ok(());
     }
     let message = format!("the essaim of another version in {} has not ended yet", home.display());

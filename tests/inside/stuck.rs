@@ -339,3 +339,25 @@ fn a_command_waits_for_the_idle_node_of_a_step_that_is_slow_to_leave_its_home() 
     });
     assert_eq!(text(counted).trim(), "0");
 }
+
+#[test]
+fn commands_that_watch_a_stopped_node_end_and_name_the_cause() {
+    let bench = Bench::new();
+    bench.printed(&[], "true");
+    let [node] = bench.nodes()[..] else { panic!("there is not one node") };
+    process::signal(node, "STOP");
+    until("the node is silent", || process::has_stopped(node));
+    let bench = &bench;
+    std::thread::scope(|scope| {
+        for verb in ["jobs", "status", "pause", "stop"] {
+            scope.spawn(move || {
+                let said = bench.run(verb, &[]).stderr;
+                assert!(
+                    said.contains("does not answer") && said.contains("`fg`"),
+                    "{verb}: {said}"
+                );
+            });
+        }
+    });
+    process::signal(node, "CONT");
+}

@@ -50,8 +50,10 @@ impl Catalog {
                         "the jobs in {} are unknown: the process that uses this home does not answer",
                         dir.display()
                     );
-                    all.silences
-                        .push(Diagnostic::new(message, "try again when that process has ended"));
+                    all.silences.push(Diagnostic::new(
+                        message,
+                        "if it is stopped (Ctrl-Z), let it go on with `fg`",
+                    ));
                     continue;
                 }
             };

@@ -6,12 +6,13 @@ use essaim_base::machine::half_memory;
 use essaim_jobs::Diagnostic;
 use essaim_node::sandbox;
 use essaim_service::vacating::label_of;
+use essaim_service::waiting::settle;
 use essaim_service::{About, Service};
 use essaim_worker::native::Terms as NativeTerms;
 
 use super::{Machine, NodeOptions};
 use crate::console::Console;
-use crate::{homes, native};
+use crate::native;
 
 /// Word in [`NodeOptions::network`] of a node without company.
 const OFFLINE: &str = "offline";
@@ -123,7 +124,7 @@ impl NodeOptions {
         if needs.is_none()
             && let Some(home) = &self.home
         {
-            homes::settle(home).await;
+            settle(home).await;
         }
         let mut unfit = Vec::new();
         for home in self.homes().unwrap_or_default() {

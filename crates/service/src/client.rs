@@ -46,7 +46,11 @@ async fn begin<T: DeserializeOwned>(home: &Path, call: &Call) -> Result<(T, Conn
 
 /// Sends a call to the node in a home, and returns the encoded reply. Fails if no node of this version answers.
 pub async fn exchange(home: &Path, call: &Call) -> io::Result<(Vec<u8>, Connection)> {
-    let mut node = socket::greet(home).await?;
+    self::call(socket::greet(home).await?, call).await
+}
+
+/// Sends a call to a node that has greeted, and returns the encoded reply.
+pub async fn call(mut node: Connection, call: &Call) -> io::Result<(Vec<u8>, Connection)> {
     send(&mut node, &encode(call)).await?;
     Ok((receive(&mut node).await?, node))
 }

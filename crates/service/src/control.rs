@@ -1,7 +1,7 @@
 //! Calls with which a command watches and controls the node in a home folder, which may belong to a
 //! single other command. The result is `None` if no node runs there, or if the call does not concern it.
 //!
-//! A call fails if the node ends meanwhile, or if it has another version ([`refusal`]).
+//! A call fails if the node ends meanwhile, if it stays silent (`TimedOut`), or if it has another version ([`refusal`]).
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -14,6 +14,7 @@ use tokio::time::timeout;
 
 use crate::messages::{Call, GREETING, Json, reply_in_json, reply_of, send};
 use crate::report::Error;
+use crate::waiting::{self, SILENCE};
 use crate::{blocking, client, socket};
 
 pub use crate::messages::LendingRequest;
@@ -35,7 +36,9 @@ pub async fn check_version(home: &Path) -> Result<(), Error> {
 /// any version obeys [`LendingRequest::Stop`].
 pub async fn lending(home: &Path, request: LendingRequest) -> io::Result<Option<NodeStatus>> {
     match request {
-        LendingRequest::Stop => Ok(unless_absent(socket::stop(home).await)?.flatten()),
+        LendingRequest::Stop => {
+            Ok(unless_absent(timeout(SILENCE, socket::stop(home)).await?)?.flatten())
+        }
         _ => ask(home, Call::Lending(request)).await,
     }
 }
@@ -99,7 +102,7 @@ async fn begin<T: DeserializeOwned>(
     home: &Path,
     call: Call,
 ) -> io::Result<Option<(T, Connection)>> {
-    let Some((reply, node)) = unless_absent(client::exchange(home, &call).await)? else {
+    let Some((reply, node)) = unless_absent(waiting::exchange(home, &call).await)? else {
         return Ok(None);
     };
     let answer: Option<Json<T>> = reply_of(&reply)

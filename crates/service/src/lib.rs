@@ -20,6 +20,7 @@ mod status;
 mod steps;
 mod storage;
 pub mod vacating;
+pub mod waiting;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -6,7 +6,6 @@ use std::collections::HashSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use essaim_jobs::{FailureNote, JobId, NodeId};
 use essaim_node::{self as node, Node, PeerReputation, record_fold, record_parts};
@@ -17,13 +16,8 @@ use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 
 use super::messages::{Call, HomeCall, reply, reply_of};
-use super::{blocking, client, socket};
+use super::{blocking, socket, waiting};
 use crate::report::Error;
-
-/// Maximum time to wait for a node that starts or ends.
-const SILENCE: Duration = Duration::from_secs(15);
-/// Interval between two calls to such a node.
-const POLL: Duration = Duration::from_millis(10);
 
 /// Home folder that this process has opened, or that it leaves to others.
 #[derive(Clone, Debug)]
@@ -129,26 +123,23 @@ impl Storage {
 
 /// Returns the encoded reply of the node in the home folder `dir`, or else of the home itself.
 fn answer_at(dir: &Path, call: HomeCall) -> Result<Vec<u8>, Error> {
-    let began = Instant::now();
     let request = Call::Home(call.clone());
-    loop {
-        match Handle::current().block_on(client::exchange(dir, &request)) {
-            Ok((reply, _)) => return Ok(reply),
-            Err(error) if let Some(refusal) = socket::refusal(&error) => return Err(refusal),
+    let ask = async || {
+        match waiting::exchange(dir, &request).await {
+            Ok((reply, _)) => return Some(Ok(reply)),
+            Err(error) if let Some(refusal) = socket::refusal(&error) => return Some(Err(refusal)),
             Err(_) => {}
         }
         match Home::visit(dir) {
-            Ok(home) => return Ok(answer(&home, call)),
-            Err(HomeError::InUse(_)) if began.elapsed() < SILENCE => std::thread::sleep(POLL),
-            Err(HomeError::InUse(_)) => {
-                let message =
-                    format!("another process uses {}, and does not answer", dir.display());
-                let hint = "end that process first: `essaim stop`, or Ctrl-C where it runs";
-                return Err(Error::new(message, hint));
-            }
-            Err(error) => return Err(Error::of(&error, error.hint())),
+            Ok(home) => Some(Ok(answer(&home, call.clone()))),
+            Err(HomeError::InUse(_)) => None,
+            Err(error) => Some(Err(Error::of(&error, error.hint()))),
         }
-    }
+    };
+    Handle::current().block_on(waiting::until(ask)).unwrap_or_else(|| {
+        let message = format!("another process uses {}, and does not answer", dir.display());
+        Err(Error::new(message, "end that process first: `essaim stop`, or Ctrl-C where it runs"))
+    })
 }
 
 /// Returns the encoded reply to a call.

@@ -2,23 +2,17 @@
 //! way to any command that needs this very home: one that the user has named, or the one that has a job.
 
 use std::path::Path;
-use std::time::Duration;
 
 use essaim_store::{Home, HomeError};
 use serde::{Deserialize, Serialize};
-use tokio::time::{sleep, timeout};
 
 use crate::messages::{Call, reply_of};
-use crate::{About, client, socket};
+use crate::{About, socket, waiting};
 
 /// Beginning of the word by which a node that a step has started describes itself.
 pub const LABEL: &str = "steps-";
 /// Number of refusals within which a node notices that its last client has gone, however slowly it runs.
 const REFUSALS: u32 = 200;
-/// Time in which a node answers and ends.
-const LEAVE: Duration = Duration::from_secs(30);
-/// Interval between two looks at the home.
-const POLL: Duration = Duration::from_millis(10);
 
 /// Returns the label of a node, if a step has started it.
 #[must_use]
@@ -37,26 +31,25 @@ pub(crate) enum Tenure {
 }
 
 /// Ends the node in a home if steps have started it and none needs it, and waits until the home is free.
-///
-/// A node that gives no answer is starting or ending, or its machine is busy, so silence is no refusal.
 pub async fn vacate(home: &Path) {
-    let wait = async {
-        let mut refusals = 0;
-        while refusals < REFUSALS && Home::check_free(home).is_err() {
-            match client::exchange(home, &Call::GiveWay).await {
+    let mut refusals = 0;
+    let ask = async || {
+        let is_over = Home::check_free(home).is_ok()
+            || match waiting::exchange(home, &Call::GiveWay).await {
                 Ok((reply, _)) => match reply_of(&reply) {
-                    Ok(Tenure::Ending) => {}
-                    Ok(Tenure::Needed) => refusals += 1,
-                    Ok(Tenure::Lasting) | Err(_) => return,
+                    Ok(Tenure::Ending) => false,
+                    Ok(Tenure::Needed) => {
+                        refusals += 1;
+                        refusals == REFUSALS
+                    }
+                    Ok(Tenure::Lasting) | Err(_) => true,
                 },
-                Err(error) if socket::refusal(&error).is_some() => return,
-                Err(_) => {}
-            }
-            sleep(POLL).await;
-        }
+                Err(error) => socket::refusal(&error).is_some(),
+            };
+        is_over.then_some(())
     };
-    // The caller finds the home in use.
-    let _ = timeout(LEAVE, wait).await;
+    // If the node stays, the caller finds the home in use.
+    waiting::until(ask).await;
 }
 
 /// Opens a home as [`Home::open`] does, after an idle node for steps has left it. Blocks, also within a runtime.
