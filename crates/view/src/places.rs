@@ -31,8 +31,14 @@ pub const LOCAL: [&str; 3] = ["/dev", "/proc", "/sys"];
 /// Folders for temporary files.
 pub const TEMPORARY: [&str; 2] = ["/tmp", "/var/tmp"];
 /// Beginnings of the names under which programs keep their own state there, from one run to the next.
-const SCRATCH: [&str; 5] =
-    ["pytest-of-", "torchinductor_", "node-compile-cache", "v8-compile-cache", "hsperfdata_"];
+const SCRATCH: [&str; 6] = [
+    ".X11-unix",
+    "pytest-of-",
+    "torchinductor_",
+    "node-compile-cache",
+    "v8-compile-cache",
+    "hsperfdata_",
+];
 /// First words of the names of the folders in `~/.cache` that their programs fill again.
 const REFILLED: [&str; 20] = [
     "R",

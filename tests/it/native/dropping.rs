@@ -3,11 +3,12 @@
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
+use std::path::Path;
 use std::process::Command;
 use std::sync::mpsc;
 
 use essaim_test_support::native::fails;
-use essaim_test_support::{OWN_ADDRESS, Ran, in_own_network, run, until, with_path};
+use essaim_test_support::{OWN_ADDRESS, Ran, cannot_run, in_own_network, run, until, with_path};
 
 use super::hosts::{Part, has_hosts};
 use super::pipeline::Pipeline;
@@ -122,6 +123,39 @@ fn a_command_that_asks_a_server_on_localhost_gets_the_answer_of_the_authors() {
             ran.stderr
         );
     });
+}
+
+#[test]
+fn a_search_of_hwloc_for_displays_stays_on_the_host_and_any_other_use_of_them_does_not() {
+    let probe = "import ctypes, socket, sys\n\
+        library, *ways = sys.argv[1].split()\n\
+        ctypes.CDLL('./' + library)\n\
+        if 'abstract' in ways: socket.socket(socket.AF_UNIX).connect_ex('\\0/tmp/.X11-unix/X63')\n\
+        if 'path' in ways: socket.socket(socket.AF_UNIX).connect_ex('/tmp/.X11-unix/X63')\n\
+        if 'port' in ways: socket.socket().connect_ex(('127.0.0.1', 6063))\n\
+        print('no display')\n";
+    let test = |pipeline: &Pipeline| {
+        fs::write(pipeline.path("probe.py"), probe).unwrap();
+        for library in ["hwloc_gl.so", "viewer.so"] {
+            let mut compile = Command::new("cc");
+            compile.args(["-shared", "-xc", "/dev/null", "-o"]).arg(pipeline.path(library));
+            run(&mut compile, b"").well();
+        }
+        for (value, runs_here) in [
+            ("hwloc_gl.so abstract path port", false),
+            ("viewer.so abstract", true),
+            ("viewer.so path", true),
+            ("viewer.so port", true),
+        ] {
+            let ran = each(pipeline, "/usr/bin/python3 probe.py \"$1\"", &[value], b"").well();
+            assert_eq!(ran.stdout, b"no display\n");
+            assert_eq!(ran.stderr.contains("ran here"), runs_here, "{value}: {}", ran.stderr);
+        }
+    };
+    if !Path::new("/usr/bin/python3").exists() {
+        return cannot_run("there is no python3");
+    }
+    in_own_network(|| on_both(test));
 }
 
 #[test]

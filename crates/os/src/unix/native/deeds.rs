@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use std::ffi::OsString;
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
+use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 
 use seccompiler::SeccompCmpOp::{Eq, MaskedEq, Ne};
@@ -30,6 +31,9 @@ const NOT_LENT: [(i64, &str); 7] = [
 ];
 /// Port of the servers that look up names.
 const DNS: u16 = 53;
+/// Ports of the first displays of X11, and the beginning of the names of their sockets, which are paths or abstract.
+const DISPLAY_PORTS: Range<u16> = 6000..6064;
+const DISPLAY_SOCKET: &[u8] = b"/tmp/.X11-unix/X";
 /// Maximum number of the abstract sockets of a program that are known.
 const SOCKETS: usize = 65_536;
 
@@ -85,7 +89,7 @@ pub(super) fn refusal(number: i64, arguments: [u64; 6]) -> Option<(&'static str,
 /// Memory of the calls of one program.
 #[derive(Debug, Default)]
 pub(super) struct Deeds {
-    /// Names of the abstract sockets that it has made.
+    /// Names of the abstract sockets, and of the displays, that it has made.
     bound: Mutex<HashSet<Vec<u8>>>,
 }
 
@@ -121,14 +125,13 @@ impl Deeds {
         let is_bind = attempt.number == libc::SYS_bind;
         let (family, rest) = address.split_first_chunk()?;
         let host: IpAddr = match (u16::from_ne_bytes(*family).into(), rest) {
-            // The view decides on a socket with a path. The kernel chooses names of five digits.
+            // The kernel chooses names of five digits.
             (libc::AF_UNIX, [0, name @ ..]) if name.len() != 5 => {
-                let mut bound = self.bound.lock().unwrap_or_else(PoisonError::into_inner);
-                if is_bind && bound.len() < SOCKETS {
-                    bound.insert(name.to_vec());
-                }
-                let shown = || format!("@{}", String::from_utf8_lossy(name));
-                return (!is_bind && !bound.contains(name)).then(|| Deed::Local(shown()));
+                return self.of_socket(attempt, "@", name);
+            }
+            // The view decides on any other socket with a path, but it hides the folder of the displays.
+            (libc::AF_UNIX, path) if path.starts_with(DISPLAY_SOCKET) => {
+                return self.of_socket(attempt, "", path.split(|byte| *byte == 0).next()?);
             }
             _ if is_bind => return None,
             (libc::AF_INET, _) => (*rest.get(2..)?.first_chunk::<4>()?).into(),
@@ -148,10 +151,25 @@ impl Deeds {
         if has_port(if is_datagram { "udp" } else { "tcp" }, host, port) {
             return None;
         }
-        Some(match host.is_loopback() || host.is_unspecified() {
-            true => Deed::Local(SocketAddr::new(host, port).to_string()),
-            false => Deed::Remote,
-        })
+        match host.is_loopback() || host.is_unspecified() {
+            true if DISPLAY_PORTS.contains(&port) && attempt.explores_hardware() => None,
+            true => Some(Deed::Local(SocketAddr::new(host, port).to_string())),
+            false => Some(Deed::Remote),
+        }
+    }
+
+    /// Works as [`Deeds::of`] does, for a call that names a socket of the whole machine. People write a `sign` before the name.
+    fn of_socket(&self, attempt: &Attempt<'_>, sign: &str, name: &[u8]) -> Option<Deed> {
+        let mut bound = self.bound.lock().unwrap_or_else(PoisonError::into_inner);
+        if attempt.number == libc::SYS_bind {
+            if bound.len() < SOCKETS {
+                bound.insert(name.to_vec());
+            }
+            return None;
+        }
+        let is_probe = || name.starts_with(DISPLAY_SOCKET) && attempt.explores_hardware();
+        let shown = || format!("{sign}{}", String::from_utf8_lossy(name));
+        (!bound.contains(name) && !is_probe()).then(|| Deed::Local(shown()))
     }
 }
 
@@ -159,6 +177,13 @@ impl Attempt<'_> {
     /// Returns the link in `/proc` to the open file that the first argument names.
     fn link(&self) -> String {
         format!("/proc/{}/fd/{}", self.thread, self.arguments[0] as i32)
+    }
+
+    /// True if the process has the plug-in with which hwloc tries each display, to find graphics cards. As with `/sys`, the answer
+    /// is meant to be that of the machine at hand. Programs with MPI start this way.
+    fn explores_hardware(&self) -> bool {
+        let maps = fs::read(format!("/proc/{}/maps", self.thread)).unwrap_or_default();
+        String::from_utf8_lossy(&maps).contains("/hwloc_gl.so")
     }
 }
 
