@@ -153,7 +153,7 @@ fn a_search_of_hwloc_for_displays_stays_on_the_host_and_any_other_use_of_them_do
         }
     };
     if !Path::new("/usr/bin/python3").exists() {
-        return cannot_run("there is no python3");
+        return cannot_run("with Python");
     }
     in_own_network(|| on_both(test));
 }
