@@ -200,9 +200,10 @@ impl Scope {
         path.ancestors().any(|folder| self.software.contains(folder))
     }
 
-    /// True if a path is in a [private](Role::Private) one.
+    /// True if a path is in a [private](Role::Private) one, and in no software below that, such as a venv beside a script.
     pub fn is_private(&self, path: &Path) -> bool {
-        path.ancestors().any(|above| self.private.contains(above))
+        let nearest = path.ancestors().find(|above| self.software.contains(*above));
+        nearest.is_some_and(|folder| self.private.contains(folder))
     }
 
     /// Returns the [private](Role::Private) paths.

@@ -113,7 +113,10 @@ impl Reply<'_> {
         std::thread::sleep(age.as_ref().map_or(Duration::ZERO, |age| TICK.saturating_sub(*age)));
         // A write through a mapping changes a time only if its page has been written to the disk since the last one.
         let is_flushed = age.is_ok_and(|age| age >= FLUSHED);
-        let is_worth_it = self.is_common(&piece.path) || is_flushed && !piece.is_whole();
+        // A host that cannot keep one steady fact forgets them all.
+        let is_worth_it = self.is_common(&piece.path)
+            || self.is_steady(&piece.path)
+            || is_flushed && !piece.is_whole();
         let is_lasting = is_worth_it
             && is_settled(piece.attributes, SystemTime::now())
             && !self.run.scope.is_served(&piece.path)

@@ -297,3 +297,32 @@ fn a_host_keeps_the_facts_about_software_until_one_of_them_changes() {
         assert!(!Arc::ptr_eq(&first, &run()));
     }
 }
+
+#[test]
+fn a_host_keeps_the_facts_about_software_that_is_in_a_private_folder_or_has_one() {
+    // The folder of a script has the software, or is in it.
+    let authors = [("app", false), ("app/tools/share", true)].map(|(folder, is_private)| {
+        let mut author = Author::new();
+        fs::create_dir(author.path("app")).unwrap();
+        fs::rename(author.path("tools"), author.path("app/tools")).unwrap();
+        symlink("app/tools", author.path("tools")).unwrap();
+        author.private.push(author.path(folder));
+        (author, is_private)
+    });
+    // Files that have just been written are not kept.
+    std::thread::sleep(Duration::from_secs(2));
+    for (author, is_private) in authors {
+        let host = Arc::default();
+        let table = author.path("app/tools/share/table");
+        assert_eq!(author.begin(&["tool"]).0.scope.is_private(&table), is_private);
+        let run = || {
+            let window = step(&author, &host, &["tool"]);
+            assert_eq!(cat(&window, &table), fs::read(&table).ok());
+            window.close();
+            Arc::clone(&window.sight)
+        };
+        let first = run();
+        let is_reliable = essaim_os::file::has_reliable_times(&File::open(&table).unwrap());
+        assert_eq!(Arc::ptr_eq(&first, &run()), is_reliable, "private: {is_private}");
+    }
+}

@@ -54,6 +54,8 @@ struct Author {
     _folder: TempDir,
     home: PathBuf,
     memory: Arc<Memory>,
+    /// Paths that each run may read, as Python's may the folder of its script.
+    private: Vec<PathBuf>,
 }
 
 impl Author {
@@ -67,7 +69,7 @@ impl Author {
         }
         symlink("../.ssh", home.join("work/keys")).unwrap();
         symlink("../linked", home.join("work/data")).unwrap();
-        Author { _folder: folder, home, memory: Arc::default() }
+        Author { _folder: folder, home, memory: Arc::default(), private: Vec::new() }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -84,7 +86,7 @@ impl Author {
         let survey = Survey {
             is_elsewhere: false,
             origin: None,
-            private: Vec::new(),
+            private: self.private.clone(),
             is_narrowed: false,
             folder: self.home.join(folder).canonicalize().unwrap(),
             variables: variables.map(|(name, value)| (name.into(), value.into())).into(),
