@@ -25,6 +25,7 @@ function read(part) {
 }
 
 const wasi_snapshot_preview1 = {
+    clock_time_get: () => 0,
     environ_get: () => 0,
     environ_sizes_get: (count, size) => transfer(0, 0, count) || transfer(0, 0, size),
     fd_read: (_, list, count, sum) => transfer(list, count, sum, read),
