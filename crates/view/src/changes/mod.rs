@@ -183,6 +183,15 @@ impl Changes {
             .filter(|content| !content.data.is_empty())
     }
 
+    /// Returns the paths of the files of which all bytes travel, each with its length.
+    pub(crate) fn whole_files(&self) -> impl Iterator<Item = (&Path, u64)> {
+        let edited =
+            self.edits.iter().filter_map(|edit| Some((&*edit.path, edit.content.as_ref()?)));
+        let new = self.arrivals.iter().filter_map(|one| Some((&*one.path, one.content()?)));
+        let whole = edited.chain(new).filter(|(_, content)| content.bytes() == Some(content.len));
+        whole.map(|(path, content)| (path, content.len))
+    }
+
     /// Returns the old and the new paths at which something changes.
     pub fn paths(&self) -> impl Iterator<Item = &Path> {
         let edited = self.edits.iter().map(|edit| &*edit.path);

@@ -5,12 +5,14 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use essaim_jobs::step::NEAR_BYTES;
 use essaim_jobs::{BlobId, NodeId};
 use essaim_os::file::Attributes;
 
 use super::Shared;
 use super::ledger::Ledger;
 use super::trace::{Habit, Trace};
+use crate::changes::Changes;
 use crate::locked;
 use crate::log::Log;
 use crate::wire::{Piece, RawPath, Use};
@@ -62,8 +64,10 @@ pub struct Memory {
     traces: Mutex<HashMap<BlobId, Shared<Trace>>>,
     /// Ledger of each host, with the time of its latest chunk.
     ledgers: Mutex<HashMap<NodeId, (Shared<Ledger>, Instant)>>,
-    /// Hosts that have asked for each long piece, the latest last.
+    /// Hosts that have written or asked for each long piece, the latest last.
     holders: Mutex<HashMap<BlobId, Vec<NodeId>>>,
+    /// Host whose step has written each long file last, with the file's length.
+    writers: Mutex<HashMap<RawPath, (NodeId, u64)>>,
 }
 
 impl Memory {
@@ -119,13 +123,35 @@ impl Memory {
         ledger
     }
 
-    /// Notes that a host is about to get a piece. Returns another one that has it, and is not `shunned`.
-    pub(super) fn holder(&self, name: BlobId, asker: NodeId, shunned: &[NodeId]) -> Option<NodeId> {
+    /// Notes the files that a step has written on a host, which keeps their long pieces.
+    pub(super) fn on_step(&self, host: NodeId, changes: &Changes) {
+        let mut all = locked(&self.writers);
+        for (path, len) in changes.whole_files().filter(|(_, len)| *len >= NEAR_BYTES) {
+            if all.len() >= NAMES {
+                all.clear();
+            }
+            all.insert(path.into(), (host, len));
+        }
+    }
+
+    /// Returns the host that has probably written a piece, and kept it. A wrong guess costs the asker a round trip.
+    fn writer(&self, piece: &Piece) -> Option<NodeId> {
+        let (host, len) = *locked(&self.writers).get(&piece.path)?;
+        (len == piece.attributes.len && piece.bytes() >= NEAR_BYTES).then_some(host)
+    }
+
+    /// Notes that a host is about to get a piece with a name. Returns another one that has it, and is not `shunned`.
+    pub(super) fn holder(
+        &self,
+        (piece, name): (&Piece, BlobId),
+        asker: NodeId,
+        shunned: &[NodeId],
+    ) -> Option<NodeId> {
         let mut all = locked(&self.holders);
         if all.len() >= NAMES {
             all.clear();
         }
-        let holders = all.entry(name).or_default();
+        let holders = all.entry(name).or_insert_with(|| Vec::from_iter(self.writer(piece)));
         if !holders.contains(&asker) {
             holders.drain(..holders.len().saturating_sub(HOLDERS - 1));
             holders.push(asker);

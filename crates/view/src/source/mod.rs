@@ -30,6 +30,7 @@ use self::reply::Reply;
 pub(crate) use self::reply::is_installed;
 use self::trace::Trace;
 use self::visit::Visit;
+use crate::changes::Changes;
 use crate::homecoming::{Cause, Homecoming};
 use crate::journal::{JournaledRun, Record};
 use crate::lessons::{self, ForeignLinks};
@@ -348,6 +349,11 @@ impl Source {
     pub fn commit(&self, homecoming: &Homecoming<'_>) -> Result<(), Cause> {
         self.run_mut().refresh();
         homecoming.in_run(&self.run())
+    }
+
+    /// Lets other hosts get the files that a step has written from its `host`.
+    pub fn on_step(&self, host: NodeId, changes: &Changes) {
+        self.memory.on_step(host, changes);
     }
 
     /// Lets the project have a path that a command has used on this machine. Blocks.

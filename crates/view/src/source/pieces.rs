@@ -186,7 +186,8 @@ impl Reply<'_> {
                 let file = self.file_of(piece)?;
                 self.offer(&piece.path, piece.attributes)?;
                 let is_long = piece.bytes() > SHORT_BYTES && shunned.len() < SHUNNED;
-                match is_long.then(|| self.source.memory.holder(*name, asker, shunned)).flatten() {
+                let holder = || self.source.memory.holder((piece, *name), asker, shunned);
+                match is_long.then(holder).flatten() {
                     Some(host) => Ok(Content::At(host)),
                     None => self.read(&file, piece).map(Content::Bytes),
                 }

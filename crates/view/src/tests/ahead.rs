@@ -12,6 +12,7 @@ use essaim_jobs::{BlobId, BlobRef, ChunkIndex, NodeId, encode};
 use essaim_os::file::{AtOffset, symlink};
 
 use super::Author;
+use crate::changes::{Arrival, Changes, Extents, Manner, New, Time};
 use crate::locked;
 use crate::places::Trail;
 use crate::sight::{Fault, Link, Pass, View};
@@ -247,6 +248,29 @@ fn a_host_gets_long_pieces_from_one_beside_it_unless_that_lies() {
             Arc::new(Host { number, fellow: Some((Arc::clone(&first), lies)), ..Host::default() });
         assert!(cat(&step(&author, &host, &["tool"]), &path) == Some(noise(0, 3 * PIECE)));
         assert_eq!(bytes(&host) > PIECE, lies);
+    }
+}
+
+#[test]
+fn a_host_gets_the_output_of_a_step_from_the_one_that_has_written_it_unless_that_is_outdated() {
+    for (seed_here, is_lent) in [(0, true), (1, false)] {
+        let author = Author::new();
+        let path = author.path("work/src/long");
+        let writer: Arc<Host> = Arc::default();
+        step(&author, &writer, &["tool"]).close();
+        for piece in noise(0, 3 * PIECE).chunks(PIECE) {
+            writer.view.stock.add(BlobId::of(piece), Bytes::copy_from_slice(piece));
+        }
+        let content = Extents::whole(3 * PIECE as u64);
+        let entry = New::File { content, mode: 0o644, time: Time::Ago(0) };
+        let arrival = Arrival { path: (&path).into(), entry, manner: Manner::Replaces };
+        let changes = Changes { arrivals: vec![arrival], ..Changes::default() };
+        author.begin(&["tool"]).1.on_step(NodeId([writer.number; 32]), &changes);
+        fs::write(&path, noise(seed_here, 3 * PIECE)).unwrap();
+
+        let host = Arc::new(Host { number: 1, fellow: Some((writer, false)), ..Host::default() });
+        assert!(cat(&step(&author, &host, &["tool"]), &path) == Some(noise(seed_here, 3 * PIECE)));
+        assert_eq!(bytes(&host) < PIECE, is_lent);
     }
 }
 
