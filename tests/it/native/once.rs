@@ -7,6 +7,7 @@ use std::process::Command;
 
 use essaim_test_support::{Worker, World, guest, noise, run};
 
+use super::pipeline::Pipeline;
 use super::{author, open_folder, private, text, with_script};
 
 const LEN: u64 = 9 << 20;
@@ -135,4 +136,18 @@ fn a_program_reads_more_large_data_files_than_a_job_has_blobs() {
     for (content, name) in printed.chunks(8 << 20).zip(&names) {
         assert!(content.starts_with(format!("{name}\0").as_bytes()), "{name}");
     }
+}
+
+#[test]
+fn the_output_of_a_step_does_not_travel_back_to_the_worker_that_has_written_it() {
+    let pipeline = Pipeline::new(1);
+    let sent = || {
+        let mut status = pipeline.world.bare("status");
+        let status = run(status.arg("--json").arg("--home").arg(pipeline.home()), b"").well();
+        status.values()[0]["traffic"]["streams"]["files"]["sent_bytes"].as_u64().unwrap()
+    };
+    let written = text(pipeline.run(&[], &format!("head -c {LEN} /dev/urandom | tee out | cksum")));
+    let before = sent();
+    assert_eq!(text(pipeline.run(&[], "cksum <out")), written);
+    assert!(sent() - before < LEN / 9, "{} after {before}", sent());
 }

@@ -107,6 +107,7 @@ pub fn cached(
     payer: Option<AuthorId>,
     name: BlobRef,
 ) -> Option<Arc<CachedBlob>> {
+    let _extracted = cache.extract(payer, name);
     let is_there = match payer {
         Some(author) => cache.has_for(author, name),
         None => cache.contains(name),

@@ -147,7 +147,7 @@ impl BlobCache {
     }
 
     /// Copies the blob `name` out of an output for `payer` that contains it, if there is one. Blocks.
-    pub(super) fn extract(
+    pub fn extract(
         self: &Arc<BlobCache>,
         payer: Option<AuthorId>,
         name: BlobRef,
