@@ -10,7 +10,6 @@ use essaim_jobs::{JobId, JobOptions, Limits, Trust, bounds};
 use essaim_net::{SwarmName, parse_listen};
 use essaim_node::outcomes;
 use essaim_store::{Home, SavedJob};
-use essaim_test_support::native::private;
 use essaim_test_support::{Worker, World, copy_env, guest, run, spawn};
 use serde_json::{Value, json};
 
@@ -96,7 +95,7 @@ fn a_manifest_has_the_limits_that_its_chunks_really_have() {
     let public = World::new("limits");
     assert_eq!(options(&public, &["--trust", "own", &echo, ":::", "a"]).limits, default);
 
-    let private = private();
+    let private = World::private();
     let unbounded = Limits { output_bytes: bounds::FILE_BYTES, ..default };
     assert_eq!(options(&private, &[&echo, ":::", "a"]).limits, unbounded.with_growth(false));
     assert_eq!(options(&private, &["--trust", "audit", &echo, ":::", "a"]).limits, default);
