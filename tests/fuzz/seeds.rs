@@ -214,7 +214,8 @@ fn manifest(data: u8) -> Signed<Manifest> {
         requires: vec!["sh".into()],
         checkpoint: vec!["{}.state".into()],
         step: Some(step().step),
-
+        // The seeds are the same on every machine.
+        platform: "linux-x86_64".into(),
         ..Native::new("run".into())
     };
     let wasm = Wasm { invoke: (data > 1).then(|| "run".into()), ..Wasm::default() };

@@ -67,7 +67,7 @@ fn numbers(count: u32) -> (Vec<String>, Vec<u8>) {
 #[test]
 #[ignore = "needs Wine"]
 fn the_first_job_of_the_readme_runs_and_tcp_serves_without_quic() {
-    let world = World::new("wine");
+    let world = World::new("wine").in_swarm("");
     let mut primes = verb(&world, On::Windows, "alone", "run");
     assert_eq!(run(primes.args(["primes", "0..10_000_000"]), b"").well().stdout, b"664579\n");
     let mut doctor = verb(&world, On::Windows, "alone", "doctor");

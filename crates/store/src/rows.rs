@@ -179,9 +179,8 @@ pub(super) struct CachedJob {
 }
 
 #[cfg(test)]
-#[cfg_attr(not(unix), allow(dead_code, reason = "a test needs Unix"))]
+#[cfg(unix)]
 mod tests {
-
     use essaim_jobs::decode;
 
     use super::*;
@@ -190,7 +189,6 @@ mod tests {
     struct Paths(#[serde(with = "path_bytes")] Vec<PathBuf>);
 
     #[test]
-    #[cfg(unix)]
     fn paths_are_stored_as_bytes_in_the_same_form_as_text() {
         use std::ffi::OsStr;
         use std::os::unix::ffi::OsStrExt;

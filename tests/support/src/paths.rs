@@ -24,12 +24,14 @@ pub fn guest(name: &str) -> PathBuf {
 
 /// Returns the path of the command `essaim` that was built for the running test or benchmark.
 ///
-/// Cargo puts it into the folder above that of the test, and names it in the environment.
+/// Cargo puts it into a folder above that of the test, and names it in the environment to the tests of its own package.
 #[must_use]
 pub fn essaim() -> PathBuf {
     let above_test = || {
         let test = std::env::current_exe().unwrap();
-        test.ancestors().nth(2).unwrap().join(format!("essaim{}", std::env::consts::EXE_SUFFIX))
+        let name = format!("essaim{}", std::env::consts::EXE_SUFFIX);
+        let mut places = test.ancestors().map(|folder| folder.join(&name));
+        places.find(|place| place.is_file()).unwrap_or_else(|| name.into())
     };
     let path = std::env::var_os("CARGO_BIN_EXE_essaim").map_or_else(above_test, PathBuf::from);
     // trycmd would skip all cases of a command that is missing.
