@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::messages::Call;
 use crate::socket::Connection;
-use crate::{client, control, socket};
+use crate::{client, socket};
 
 /// Time after which a process that gives no answer counts as stopped.
 pub(crate) const SILENCE: Duration = Duration::from_secs(30);
@@ -42,8 +42,8 @@ pub async fn settle(home: &Path) -> bool {
         if Home::check_free(home).is_ok() {
             return Some(true);
         }
-        match control::snapshot(home, JobQuery::default()).await {
-            Ok(snapshot) => snapshot.map(|_| true),
+        match exchange(home, &Call::Snapshot(JobQuery::default())).await {
+            Ok(_) => Some(true),
             Err(error) => socket::refusal(&error).map(|_| false),
         }
     };
