@@ -163,8 +163,6 @@ fn tree(bytes: &[u8]) {
 fn view_inquiry(bytes: &[u8]) {
     if let Some(Inquiry { question: Question::Look(path), .. }) = wire(bytes, INQUIRY_BYTES)
         && is_plain(&path)
-        // Only Unix has views, and such paths.
-        && cfg!(unix)
     {
         assert_eq!(path.components().collect::<std::path::PathBuf>().as_os_str(), path.0);
         assert!(path.is_absolute() && path.iter().all(|name| name != ".."));

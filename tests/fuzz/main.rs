@@ -92,7 +92,9 @@ fn run(target: &Target, bytes: &[u8]) {
 #[test]
 fn no_input_breaks_a_decoder() {
     let rounds = std::env::var("FUZZ_ROUNDS").map_or(1, |rounds| rounds.parse().unwrap());
-    for (number, target) in (0..).zip(TARGETS) {
+    // Only Unix has views, whose paths may have any bytes.
+    let applies = |name: &str| cfg!(unix) || !name.starts_with("view_");
+    for (number, target) in (0..).zip(TARGETS).filter(|(_, target)| applies(target.name)) {
         let corpus = corpus(target.name);
         assert!(corpus.len() >= 4, "target {} has {} inputs", target.name, corpus.len());
         for bytes in &corpus {
