@@ -238,7 +238,10 @@ fn probe(servers: &[Machine; 2], home: &Machine) -> Option<(Dependence, Dependen
     } else {
         Dependence::Address
     };
-    let port = match (contact(&other_port)? == outside, contact(&other_address)? == outside) {
+    // A router that draws its ports can draw the same one twice.
+    let third_port = bind(&servers[0], 3_480);
+    let is_kept = contact(&other_port)? == outside && contact(&third_port)? == outside;
+    let port = match (is_kept, contact(&other_address)? == outside) {
         (true, true) => Dependence::Nothing,
         (true, false) => Dependence::Address,
         (false, _) => Dependence::AddressAndPort,
