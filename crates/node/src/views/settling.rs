@@ -103,7 +103,9 @@ impl Settling {
         draft.iter().for_each(|draft| _ = std::fs::remove_file(draft));
         Ok(match made? {
             (counted, Ok(())) => {
-                if let (Some(host), Some(_)) = (self.host, audience.step) {
+                if audience.step.is_some()
+                    && let Some(host) = self.host
+                {
                     source.on_step(host, &returned.transaction.changes);
                 }
                 self.on_end(&source, failure.is_none());

@@ -143,7 +143,8 @@ impl Memory {
     /// Notes that a host is about to get a piece with a name. Returns another one that has it, and is not `shunned`.
     pub(super) fn holder(
         &self,
-        (piece, name): (&Piece, BlobId),
+        piece: &Piece,
+        name: BlobId,
         asker: NodeId,
         shunned: &[NodeId],
     ) -> Option<NodeId> {

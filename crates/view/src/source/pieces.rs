@@ -186,7 +186,7 @@ impl Reply<'_> {
                 let file = self.file_of(piece)?;
                 self.offer(&piece.path, piece.attributes)?;
                 let is_long = piece.bytes() > SHORT_BYTES && shunned.len() < SHUNNED;
-                let holder = || self.source.memory.holder((piece, *name), asker, shunned);
+                let holder = || self.source.memory.holder(piece, *name, asker, shunned);
                 match is_long.then(holder).flatten() {
                     Some(host) => Ok(Content::At(host)),
                     None => self.read(&file, piece).map(Content::Bytes),
